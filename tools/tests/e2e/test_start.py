@@ -595,7 +595,7 @@ def test_a_cpu_quota_limits_the_cores(node):
     # It is not pinned to the first CPU, which it would share with all other containers. Threads that it has started may have its name.
     affinities = []
     for thread in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir():
-        # Threads that ask a disk end after one system call.
+        # Surplus threads for disks end when they are idle.
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             if (thread / "comm").read_text() == "core-0\n":
                 affinities.append(os.sched_getaffinity(int(thread.name)))

@@ -21,7 +21,7 @@ use super::recent_io::{InFlight, RecentIo};
 use super::timers::Timers;
 use super::turns::{self, Turns};
 use super::{CoreWaker, RealEnv, cpus, memory, watchdog, worker};
-use crate::{BusyClock, Env, core_queue};
+use crate::{BusyClock, Env};
 use futures::future::LocalBoxFuture;
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -46,8 +46,8 @@ const WORK_SLICE: Duration = Duration::from_micros(25);
 const SOCKET_SLICE: Duration = Duration::from_micros(200);
 /// How long a core that is shutting down waits for its outstanding disk operations.
 const DRAIN_LIMIT: Duration = Duration::from_secs(10);
-/// Interval between attempts to open a file, or to run a call on another thread, while no file descriptor or
-/// thread is free.
+/// Interval between attempts to open a file, or to run a call on another thread, while no file descriptor is
+/// free.
 const DESCRIPTOR_RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// How many random numbers are read from the operating system at a time.
 const RANDOM_REFILL: usize = 64;
@@ -417,7 +417,7 @@ impl Core {
     }
 
     /// Runs a rare system call that io_uring does not support. The call runs on another thread, because a
-    /// failing disk may be slow to respond. While no thread or file descriptor is free, or the call returns
+    /// failing disk may be slow to respond. While no file descriptor is free, or the call returns
     /// `WouldBlock`, this function waits and retries, because these errors do not indicate a disk fault.
     pub(super) async fn on_thread<T: Send + 'static>(
         &self,
@@ -425,29 +425,13 @@ impl Core {
     ) -> io::Result<T> {
         loop {
             let call = call.clone();
-            let answer = match &self.reactor {
-                Reactor::Ring(_) => self.on_new_thread(call).await,
-                Reactor::Epoll(_, disks) => disks.run(QueueId::NAMES, move || call.clone()()).await,
-            };
-            match answer {
+            match self.reactor.on_thread(move || call.clone()()).await {
                 Err(error) if lacks_descriptor(&error) || error.kind() == io::ErrorKind::WouldBlock => {
                     self.timers.sleep(DESCRIPTOR_RETRY_INTERVAL).await;
                 }
                 answer => return answer,
             }
         }
-    }
-
-    async fn on_new_thread<T: Send + 'static>(
-        &self,
-        call: impl FnOnce() -> io::Result<T> + Send + 'static,
-    ) -> io::Result<T> {
-        let (sender, answer) = core_queue(1, self.waker());
-        std::thread::Builder::new().name("disk".to_owned()).spawn(move || {
-            // Sending cannot fail, because this is the only message that the queue ever holds.
-            let _ = sender.send(call());
-        })?;
-        answer.recv().await
     }
 
     /// Wakes the tasks that receive messages if another thread has sent this core a wake-up, and returns

@@ -1,4 +1,5 @@
-//! The threads that make the blocking system calls of one core where io_uring is not available.
+//! The threads that make the blocking system calls of one core where io_uring is not available, or does not
+//! support the call.
 //!
 //! What must hold:
 //! - Each device has its own threads, so a hanging disk does not delay other disks. Threads are started on
@@ -296,9 +297,11 @@ impl Pool {
         let mut state = lock(&self.state);
         while state.jobs.is_empty() && !state.is_closed {
             state.idle += 1;
+            // A thread that stays alive has no reason to wake up while it is idle.
+            let limit = if state.threads > state.threads_min { IDLE_MAX } else { Duration::MAX };
             let waited;
             (state, waited) =
-                self.is_needed.wait_timeout(state, IDLE_MAX).unwrap_or_else(PoisonError::into_inner);
+                self.is_needed.wait_timeout(state, limit).unwrap_or_else(PoisonError::into_inner);
             state.idle -= 1;
             state.is_thread_coming = false;
             if waited.timed_out() && state.jobs.is_empty() && state.threads > state.threads_min {

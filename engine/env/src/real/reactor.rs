@@ -20,7 +20,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) enum Reactor {
-    Ring(Rc<Ring>),
+    /// The threads only make the calls that io_uring does not support ([`Reactor::on_thread`]).
+    Ring(Rc<Ring>, DiskThreads),
     Epoll(Epoll, DiskThreads),
 }
 
@@ -28,7 +29,7 @@ impl Reactor {
     /// Creates the reactor of this thread. Writing to the eventfd `wake_up` interrupts the reactor's waits.
     pub(super) fn new(backend: IoBackend, wake_up: OwnedFd) -> io::Result<Reactor> {
         Ok(match backend {
-            IoBackend::IoUring => Reactor::Ring(Ring::new(wake_up)?),
+            IoBackend::IoUring => Reactor::Ring(Ring::new(wake_up.try_clone()?)?, DiskThreads::new(wake_up)),
             IoBackend::Epoll => Reactor::Epoll(Epoll::new(&wake_up)?, DiskThreads::new(wake_up)),
         })
     }
@@ -36,7 +37,13 @@ impl Reactor {
     /// Starts the queued operations, and wakes the tasks whose operations have completed.
     pub(super) fn submit_and_reap(&self) {
         match self {
-            Reactor::Ring(ring) => ring.submit_and_reap(),
+            Reactor::Ring(ring, disks) => {
+                ring.submit_and_reap();
+                if disks.is_busy() {
+                    disks.submit();
+                    disks.reap();
+                }
+            }
             Reactor::Epoll(epoll, disks) => {
                 disks.submit();
                 disks.reap();
@@ -49,7 +56,12 @@ impl Reactor {
     /// core is woken.
     pub(super) fn wait(&self, limit: Duration) {
         match self {
-            Reactor::Ring(ring) => ring.wait(limit),
+            Reactor::Ring(ring, disks) if !disks.is_busy() => ring.wait(limit),
+            Reactor::Ring(ring, disks) => {
+                disks.submit();
+                ring.wait(if disks.begin_sleep() { limit } else { Duration::ZERO });
+                disks.reap();
+            }
             Reactor::Epoll(epoll, disks) => {
                 disks.submit();
                 if disks.begin_sleep() {
@@ -64,15 +76,21 @@ impl Reactor {
     /// Whether any disk operation is still outstanding.
     pub(super) fn is_busy(&self) -> bool {
         match self {
-            Reactor::Ring(ring) => ring.is_busy(),
+            Reactor::Ring(ring, _) => ring.is_busy(),
             Reactor::Epoll(_, disks) => disks.is_busy(),
         }
+    }
+
+    /// Makes a blocking call on one of this core's threads for operations on paths.
+    pub(super) async fn on_thread<T: Send + 'static>(&self, call: impl Fn() -> T + Send + 'static) -> T {
+        let (Reactor::Ring(_, disks) | Reactor::Epoll(_, disks)) = self;
+        disks.run(QueueId::NAMES, call).await
     }
 
     /// Waits until a socket is ready for `events` (`libc::POLLIN`, `libc::POLLOUT`), has failed or is closed. Returns the events that occurred.
     pub(super) async fn ready(&self, socket: &Rc<OwnedFd>, events: i16) -> io::Result<i16> {
         match self {
-            Reactor::Ring(ring) => ring.ready(socket, events).await,
+            Reactor::Ring(ring, _) => ring.ready(socket, events).await,
             Reactor::Epoll(epoll, _) => epoll.ready(socket, events).await,
         }
     }
@@ -80,7 +98,7 @@ impl Reactor {
     /// Returns the operation queue of a device. `device` is a [`FileStatus::device`] value.
     pub(super) fn queue_of(&self, device: u64) -> QueueId {
         match self {
-            Reactor::Ring(ring) => ring.queue_of(device),
+            Reactor::Ring(ring, _) => ring.queue_of(device),
             Reactor::Epoll(_, disks) => disks.queue_of(device),
         }
     }
@@ -89,7 +107,7 @@ impl Reactor {
     /// this keeps no idle thread alive on the epoll back end.
     pub(super) fn queue_of_shared(&self, device: u64) -> QueueId {
         match self {
-            Reactor::Ring(ring) => ring.queue_of(device),
+            Reactor::Ring(ring, _) => ring.queue_of(device),
             Reactor::Epoll(_, disks) => disks.queue_of_shared(device),
         }
     }
@@ -104,7 +122,7 @@ impl Reactor {
         offset: u64,
     ) -> io::Result<usize> {
         match self {
-            Reactor::Ring(ring) => ring.read(queue, file, buffer, (start, end), offset).await,
+            Reactor::Ring(ring, _) => ring.read(queue, file, buffer, (start, end), offset).await,
             Reactor::Epoll(_, disks) => {
                 let buffer = buffer.clone();
                 disks.on_file(queue, file, move |file| buffer.read(file, start..end, offset)).await
@@ -123,7 +141,7 @@ impl Reactor {
         mode: WriteMode,
     ) -> io::Result<usize> {
         match self {
-            Reactor::Ring(ring) => ring.write(queue, file, data, offset, mode).await,
+            Reactor::Ring(ring, _) => ring.write(queue, file, data, offset, mode).await,
             Reactor::Epoll(_, disks) => {
                 let write = move |file: &OwnedFd| {
                     let written = rustix::io::pwrite(file, &data, offset)?;
@@ -142,7 +160,7 @@ impl Reactor {
     /// Flushes the file's data with fdatasync.
     pub(super) async fn sync_data(&self, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.sync_data(queue, file).await,
+            Reactor::Ring(ring, _) => ring.sync_data(queue, file).await,
             Reactor::Epoll(_, disks) => disks.on_file(queue, file, |file| Ok(fs::fdatasync(file)?)).await,
         }
     }
@@ -151,7 +169,7 @@ impl Reactor {
     /// fdatasync.
     pub(super) async fn sync_all(&self, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.sync_all(queue, file).await,
+            Reactor::Ring(ring, _) => ring.sync_all(queue, file).await,
             Reactor::Epoll(_, disks) => disks.on_file(queue, file, |file| Ok(fs::fsync(file)?)).await,
         }
     }
@@ -166,7 +184,7 @@ impl Reactor {
         mode: i32,
     ) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.fallocate(queue, file, offset, len, mode).await,
+            Reactor::Ring(ring, _) => ring.fallocate(queue, file, offset, len, mode).await,
             Reactor::Epoll(_, disks) => {
                 let mode = FallocateFlags::from_bits_retain(mode.cast_unsigned());
                 disks.on_file(queue, file, move |file| Ok(fs::fallocate(file, mode, offset, len)?)).await
@@ -177,7 +195,7 @@ impl Reactor {
     /// Size and device of an open file, from its descriptor.
     pub(super) async fn status(&self, queue: QueueId, file: &Arc<OwnedFd>) -> io::Result<FileStatus> {
         match self {
-            Reactor::Ring(ring) => ring.status(queue, file).await,
+            Reactor::Ring(ring, _) => ring.status(queue, file).await,
             Reactor::Epoll(_, disks) => {
                 let status = disks.on_file(queue, file, |file| Ok(fs::fstat(file)?)).await?;
                 let size = status.st_size.cast_unsigned();
@@ -190,7 +208,7 @@ impl Reactor {
     /// Opens a file with `flags` (`libc::O_*`) and mode 0600.
     pub(super) async fn open(&self, location: Location, flags: i32) -> io::Result<OwnedFd> {
         match self {
-            Reactor::Ring(ring) => ring.open(location, flags).await,
+            Reactor::Ring(ring, _) => ring.open(location, flags).await,
             Reactor::Epoll(_, disks) => {
                 let flags = OFlags::from_bits_retain(flags.cast_unsigned());
                 disks.on_names(move || location.open(flags)).await
@@ -202,7 +220,7 @@ impl Reactor {
     /// file frees the file's space, which may take milliseconds.
     pub(super) fn close(&self, file: OwnedFd) {
         match self {
-            Reactor::Ring(ring) => ring.close(file),
+            Reactor::Ring(ring, _) => ring.close(file),
             Reactor::Epoll(_, disks) => disks.close(file),
         }
     }
@@ -210,14 +228,14 @@ impl Reactor {
     /// Closes a descriptor that was opened but never used, if possible without waking another thread.
     pub(super) fn close_unused(&self, file: OwnedFd) {
         match self {
-            Reactor::Ring(ring) => ring.close_unused(file),
+            Reactor::Ring(ring, _) => ring.close_unused(file),
             Reactor::Epoll(_, disks) => disks.close(file),
         }
     }
 
     pub(super) async fn rename(&self, from: Location, to: Location) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.rename(from, to).await,
+            Reactor::Ring(ring, _) => ring.rename(from, to).await,
             Reactor::Epoll(_, disks) => {
                 disks.on_names(move || fs::renameat(from.base(), &from.path, to.base(), &to.path)).await
             }
@@ -227,7 +245,7 @@ impl Reactor {
     /// Removes a file.
     pub(super) async fn unlink(&self, location: Location) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.unlink(location).await,
+            Reactor::Ring(ring, _) => ring.unlink(location).await,
             Reactor::Epoll(_, disks) => {
                 disks.on_names(move || fs::unlinkat(location.base(), &location.path, AtFlags::empty())).await
             }
@@ -237,7 +255,7 @@ impl Reactor {
     /// Creates a directory with mode 0700.
     pub(super) async fn make_dir(&self, location: Location) -> io::Result<()> {
         match self {
-            Reactor::Ring(ring) => ring.make_dir(location).await,
+            Reactor::Ring(ring, _) => ring.make_dir(location).await,
             Reactor::Epoll(_, disks) => {
                 disks.on_names(move || fs::mkdirat(location.base(), &location.path, Mode::RWXU)).await
             }

@@ -213,6 +213,21 @@ impl Link {
         self.state.borrow().is_resting()
     }
 
+    fn rests_with_former_secret(&self) -> bool {
+        self.is_resting() && self.secret.borrow_mut().status() != SecretStatus::Current
+    }
+
+    /// Ends a resting connection whose secret has been replaced, and returns whether it did. Such a
+    /// connection receives no frames, so it has not noticed the replacement, and the peer would refuse its
+    /// next request.
+    pub(crate) fn end_if_secret_is_former(&self) -> bool {
+        let ends = self.rests_with_former_secret();
+        if ends {
+            self.earlier_deadline.notify();
+        }
+        ends
+    }
+
     fn is_between_requests(&self) -> bool {
         let state = self.state.borrow();
         state.pending() == 0 && !state.has_output()
@@ -476,6 +491,9 @@ impl Link {
             let silent_at = self.last_received.get() + self.options.silence_max;
             if now >= silent_at && !self.is_resting() {
                 return LinkEnd::Silent;
+            }
+            if sends_pings && self.rests_with_former_secret() {
+                return LinkEnd::Unused;
             }
             if sends_pings && let Some(unused_max) = self.options.unused_max {
                 let state = self.state.borrow();

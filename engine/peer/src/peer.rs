@@ -295,9 +295,10 @@ impl PeerState {
     /// Waits until the peer is connected, at most until `deadline`. Fails immediately if the peer is closed,
     /// if it is in the pause after a failure, or if too many requests are already waiting.
     async fn link(self: &Rc<Self>, deadline: Duration) -> Result<Rc<Link>, RequestError> {
-        self.start();
         loop {
+            self.start();
             let refusal = match &*self.connection.borrow() {
+                ConnectionState::Connected(link) if link.end_if_secret_is_former() => None,
                 ConnectionState::Connected(link) => return Ok(link.clone()),
                 _ if self.is_closed.get() => Some(RequestError::Unreachable),
                 ConnectionState::Pausing => Some(RequestError::Unreachable),
@@ -330,7 +331,9 @@ impl PeerState {
             if let Some((Authenticated { channel, session, remote, .. }, permit)) = attempted {
                 let since = now(&self.env);
                 if let LinkEnd::Unused = self.run_connection(channel, session, remote, permit).await {
-                    return self.is_started.set(false);
+                    self.is_started.set(false);
+                    // A request that waits for a new connection starts this task again.
+                    return self.changed.notify();
                 }
                 if now(&self.env).saturating_sub(since) >= self.options.retry_after_max {
                     // The connection was stable for a while, so reset the backoff and reconnect immediately.

@@ -374,6 +374,27 @@ fn requests_and_responses_replace_pings() {
 }
 
 #[test]
+fn the_first_request_after_the_secret_was_replaced_succeeds_on_a_resting_connection() {
+    sweep(0..10, |seed| {
+        let simulation = Simulation::new(seed);
+        let (client, server) = nodes(&simulation);
+        let options = PeerOptions::default();
+        let own = identity(1, 1);
+        let secrets = own.secrets.clone();
+        let _served = serve(&server, Identity { secrets: secrets.clone(), ..identity(2, 1) }, &options);
+        client.run(0, async |env: Env| {
+            let peer = peer(&env, own, &server, 0, &options);
+            peer.allow_rest();
+            peer.request(text("hello"), SECOND).await.unwrap();
+            env.sleep(5 * SECOND).await;
+            secrets.replace(Secret::new(b"the next secret of the deployment").unwrap().into());
+            peer.request(text("again"), SECOND).await.unwrap();
+            assert_eq!((peer.counts().connected, peer.counts().lost), (2, 0));
+        });
+    });
+}
+
+#[test]
 fn a_connection_that_rests_sends_nothing_and_stays_usable() {
     sweep(0..10, |seed| {
         let pair = Pair::new(seed, 1);

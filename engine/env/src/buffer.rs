@@ -20,6 +20,9 @@ pub const ALIGNMENT: usize = 4096;
 
 /// Limit on the free buffers that a thread keeps, in bytes.
 static POOL_BYTES_MAX: AtomicUsize = AtomicUsize::new(16 << 20);
+/// Pieces of huge pages leave 1/8 of a thread's pool to smaller buffers. A piece that the pool refuses goes to
+/// a list that all threads share, but a smaller buffer is freed, and its successor has to be zeroed.
+const SMALL_BUFFERS_SHARE: usize = 8;
 /// Buffers larger than this are not kept in the pool.
 const POOLED_BUFFER_BYTES_MAX: usize = 1 << 20;
 const CLASSES: usize = (POOLED_BUFFER_BYTES_MAX / ALIGNMENT).trailing_zeros() as usize + 1;
@@ -96,6 +99,12 @@ fn capacity_for(len: usize) -> usize {
 
 fn class_of(capacity: usize) -> Option<usize> {
     (capacity <= POOLED_BUFFER_BYTES_MAX).then(|| (capacity / ALIGNMENT).trailing_zeros() as usize)
+}
+
+/// Returns the size up to which a buffer of `capacity` may fill a thread's pool, in bytes.
+fn pool_bytes_max(capacity: usize) -> usize {
+    let bytes = POOL_BYTES_MAX.load(Ordering::Relaxed);
+    if PIECE_BYTES.contains(&capacity) { bytes - bytes / SMALL_BUFFERS_SHARE } else { bytes }
 }
 
 /// An owned, unique, aligned buffer.
@@ -224,7 +233,7 @@ impl Drop for AlignedBuf {
         let kept = class_of(self.capacity).is_some_and(|class| {
             POOL.try_with(|pool| {
                 let mut pool = pool.borrow_mut();
-                if pool.bytes + self.capacity > POOL_BYTES_MAX.load(Ordering::Relaxed) {
+                if pool.bytes + self.capacity > pool_bytes_max(self.capacity) {
                     return false;
                 }
                 pool.bytes += self.capacity;
@@ -314,6 +323,17 @@ mod tests {
         assert_eq!(buffer.capacity(), 8192);
         drop(buffer);
         assert_eq!(AlignedBuf::with_len(8192).as_ptr() as usize, address);
+    }
+
+    #[test]
+    fn small_buffers_are_reused_after_many_large_buffers_were_freed() {
+        let count = POOL_BYTES_MAX.load(Ordering::Relaxed) / POOLED_BUFFER_BYTES_MAX;
+        drop((0..count).map(|_| AlignedBuf::with_len(POOLED_BUFFER_BYTES_MAX)).collect::<Vec<_>>());
+        let mut small = AlignedBuf::with_len(64 << 10);
+        small[100] = 7;
+        drop(small);
+        // A buffer from the allocator would be zeroed.
+        assert_eq!(AlignedBuf::with_len(64 << 10)[100], 7);
     }
 
     #[test]

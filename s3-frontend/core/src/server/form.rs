@@ -134,16 +134,22 @@ impl<'f, 'b> Form<'f, 'b> {
     }
 
     /// Reads the next bytes of the file into `buf`. Returns 0 at the end of the file, after reading the rest
-    /// of the form.
+    /// of the form. The bytes of `buf` beyond the returned count may be overwritten.
     async fn read_file(&mut self, buf: &mut [u8]) -> S3Result<usize> {
         while !self.is_file_read {
-            let end = memmem::find(&self.buffer, &self.delimiter);
-            // Hold back the last bytes of the buffer, because they may be the start of a delimiter.
-            let known = end.unwrap_or(self.buffer.len().saturating_sub(self.delimiter.len() - 1));
-            if known > 0 {
-                let count = known.min(buf.len());
+            let count = if self.buffer.is_empty() {
+                // Read directly into `buf`, and keep only the bytes that may not belong to the file.
+                let read = self.body.read(buf).await?;
+                let count = file_bytes(&buf[..read], &self.delimiter);
+                self.buffer.extend_from_slice(&buf[count..read]);
+                count
+            } else {
+                let count = file_bytes(&self.buffer, &self.delimiter).min(buf.len());
                 buf[..count].copy_from_slice(&self.buffer[..count]);
                 self.buffer.drain(..count);
+                count
+            };
+            if count > 0 {
                 self.received += count as u64;
                 if self.received > *self.length.end() {
                     return Err(
@@ -152,7 +158,7 @@ impl<'f, 'b> Form<'f, 'b> {
                 }
                 return Ok(count);
             }
-            if end.is_some() {
+            if self.buffer.starts_with(&self.delimiter) {
                 self.is_file_read = true;
             } else if self.read_more().await? == 0 {
                 return Err(Code::MalformedPOSTRequest.into());
@@ -182,6 +188,15 @@ impl BodySource for Form<'_, '_> {
             })
         })
     }
+}
+
+/// Returns how many bytes at the start of `data` certainly belong to the file. The remaining bytes begin with
+/// `delimiter`, or may turn out to be its start once more bytes have arrived.
+fn file_bytes(data: &[u8], delimiter: &[u8]) -> usize {
+    let mut last_positions = data.len().saturating_sub(delimiter.len() - 1)..data.len();
+    memmem::find(data, delimiter)
+        .or_else(|| last_positions.find(|at| delimiter.starts_with(&data[*at..])))
+        .unwrap_or(data.len())
 }
 
 /// Extracts a parameter from a header value such as `form-data; name="key"`. Inside quotes, semicolons and
@@ -214,6 +229,23 @@ fn parameter(header: &str, name: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_bytes_that_may_begin_a_delimiter_are_held_back() {
+        let table = [
+            ("", 0),
+            ("text", 4),
+            ("text\r", 4),
+            ("text\r\n--xy", 4),
+            ("text\r\n--xyz--\r\n", 4),
+            ("text\r\n--xy ", 11),
+            ("\r\n\r\n-", 2),
+            ("\r\n--xyz", 0),
+        ];
+        for (data, expected) in table {
+            assert_eq!(file_bytes(data.as_bytes(), b"\r\n--xyz"), expected, "{data:?}");
+        }
+    }
 
     #[test]
     fn parameters_are_found_with_and_without_quotes() {

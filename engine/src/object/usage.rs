@@ -1,12 +1,13 @@
 //! The usage of buckets, summed from per-partition totals that every write updates.
 
 use super::store::Store;
-use crate::api::{ObjectError, Usage};
+use crate::api::{BucketInfo, ObjectError, Usage};
 use crate::net::message::{Refusal, USAGES_MAX, partition_op, root_op};
 use buckets_ring::id::{BucketId, GroupId};
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The number of partitions that are queried concurrently for the usage of all buckets. Each reply may
 /// contain up to [`USAGES_MAX`] buckets.
@@ -35,6 +36,16 @@ impl Store {
             .in_all_partitions(ASKED_AT_ONCE, async |range| self.add_usages_in(range.group, &sums).await)
             .await?;
         Ok(sums.into_inner())
+    }
+
+    /// Returns all buckets, sorted by name, each with its usage. Fails if a partition does not answer.
+    pub async fn buckets_with_usage(&self) -> Result<Vec<(Arc<BucketInfo>, Usage)>, ObjectError> {
+        let usages = self.usage_of_all().await?;
+        let with_usage = |bucket: Arc<BucketInfo>| {
+            let usage = usages.get(&bucket.id).copied().unwrap_or_default();
+            (bucket, usage)
+        };
+        Ok(self.buckets().await?.into_iter().map(with_usage).collect())
     }
 
     /// Returns the usage history of a bucket as pairs of Unix milliseconds and usage, oldest first. If

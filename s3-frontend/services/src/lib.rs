@@ -38,7 +38,7 @@ pub use server::Server;
 
 use admin::aws_query::{self, ReadingBodies};
 use admin::{control, minio};
-use buckets_engine::api::VersionId;
+use buckets_engine::api::{BucketInfo, Usage, VersionId};
 use buckets_engine::lifecycle::Lifecycle;
 use buckets_s3_core::protocol::http::head::Method;
 use buckets_s3_core::protocol::s3::error::{S3Error, S3Result};
@@ -55,6 +55,7 @@ use futures::FutureExt;
 use futures::future::LocalBoxFuture;
 use sites::SiteState;
 use std::any::Any;
+use std::sync::Arc;
 
 /// The state that the services keep for one server.
 #[derive(Default)]
@@ -151,12 +152,16 @@ impl Services for AllServices {
         Box::pin(sites::fetch(shared, name, version))
     }
 
-    fn named_metrics<'a>(&self, shared: &'a Shared) -> LocalBoxFuture<'a, String> {
-        Box::pin(async {
+    fn named_metrics<'a>(
+        &self,
+        shared: &'a Shared,
+        buckets: Option<&'a [(Arc<BucketInfo>, Usage)]>,
+    ) -> LocalBoxFuture<'a, String> {
+        Box::pin(async move {
             remotes::metrics(&shared.store).await
                 + &site_reports::metrics(shared).await
                 + &admin::people::metrics(shared).await
-                + &usage_reports::metrics(&shared.store, &shared.access).await
+                + &usage_reports::metrics(&shared.store, &shared.access, buckets).await
                 + &warehouse::reports::metrics(&shared.store).await
         })
     }

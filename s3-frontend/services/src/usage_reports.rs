@@ -33,7 +33,7 @@ pub(super) async fn administered_buckets(
     action: Action,
 ) -> S3Result<Vec<(Arc<BucketInfo>, Usage)>> {
     let mut allowed = Vec::new();
-    for (bucket, usage) in buckets_with_usage(&call.store).await? {
+    for (bucket, usage) in call.store.buckets_with_usage().await? {
         if call.is_admin_on(action, &bucket.name).await? {
             allowed.push((bucket, usage));
         }
@@ -101,19 +101,13 @@ pub(super) async fn bucket_usage(
     })
 }
 
-pub(super) async fn buckets_with_usage(store: &Store) -> Result<Vec<(Arc<BucketInfo>, Usage)>, ObjectError> {
-    let usages = store.usage_of_all().await?;
-    let buckets = store.buckets().await?.into_iter();
-    Ok(buckets.map(|bucket| (bucket.clone(), usages.get(&bucket.id).copied().unwrap_or_default())).collect())
-}
-
 /// Returns, for each user of `account` who has created buckets, the total usage of those buckets.
 pub(super) async fn user_usages(
     store: &Store,
     records: &Records,
     account: &str,
 ) -> Result<Vec<UserUsage>, ObjectError> {
-    let mut buckets = buckets_with_usage(store).await?;
+    let mut buckets = store.buckets_with_usage().await?;
     buckets.retain(|(bucket, _)| bucket.owner.as_str() == account);
     let creators = creators(store.env(), records, &buckets).await;
     let counted = QuotaUsages::count(store, &buckets).await.ok();
@@ -169,12 +163,16 @@ async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usa
 }
 
 /// Returns the usage and quotas of the accounts and of the largest buckets and users, in Prometheus' text
-/// format. The values cover the whole deployment, whichever node reports them. The result is empty if a
-/// partition does not respond.
-pub(super) async fn metrics(store: &Store, access: &Access) -> String {
+/// format. The values cover the whole deployment, whichever node reports them. The result is empty if
+/// `buckets` is `None`.
+pub(super) async fn metrics(
+    store: &Store,
+    access: &Access,
+    buckets: Option<&[(Arc<BucketInfo>, Usage)]>,
+) -> String {
     let mut out = String::new();
-    let asked = Box::pin(buckets_with_usage(store));
-    let Some(Ok(mut buckets)) = store.env().timeout(METRICS_TIMEOUT, asked).await else { return out };
+    let Some(buckets) = buckets else { return out };
+    let mut buckets = buckets.to_vec();
     if let Some(Ok(info)) =
         store.env().timeout(METRICS_TIMEOUT, Box::pin(sharing::info(store, &buckets))).await
     {

@@ -29,6 +29,10 @@ use crate::protocol::s3::request_headers;
 use crate::protocol::s3::route::{Operation, route};
 use buckets_engine::api::{BucketDocument, BucketInfo};
 use buckets_policy::Action;
+use std::time::Duration;
+
+/// How long a scrape of metrics waits for the usage of buckets, for example for a partition without a leader.
+const USAGE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a request is addressed to.
 enum Endpoint {
@@ -516,7 +520,11 @@ async fn authorize_and_perform(
 async fn metrics(shared: &Shared, path: &str) -> String {
     let audit = shared.options.audit.as_ref().map_or_else(String::new, AuditLog::metrics);
     let metrics = shared.metrics.to_text() + &audit + &shared.node_admin.metrics().await;
-    metrics + &shared.node_admin.minio_metrics(path).await + &shared.services.named_metrics(shared).await
+    // Collecting the usage queries all partitions, so MinIO's series and the services share one result.
+    let collected = shared.env.timeout(USAGE_TIMEOUT, Box::pin(shared.store.buckets_with_usage())).await;
+    let buckets = collected.and_then(Result::ok);
+    let of_minio = shared.node_admin.minio_metrics(path, buckets.as_deref()).await;
+    metrics + &of_minio + &shared.services.named_metrics(shared, buckets.as_deref()).await
 }
 
 fn plain_text(context: &RequestContext<'_>, status: u16, text: String) -> Response {

@@ -5,8 +5,9 @@ use buckets_admin_api::{
     Activity, NewDiskSettings, ScrubChange, ScrubChanged, ServerInfo, SftpInfo, StopCheck, TopologyChange,
     TopologyMoves, Workers,
 };
-use buckets_engine::api::ObjectError;
+use buckets_engine::api::{BucketInfo, ObjectError, Usage};
 use futures::future::LocalBoxFuture;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Reports the state of the node and its deployment, and lets operators change it. `/ready`, `/metrics` and
@@ -80,9 +81,13 @@ pub trait NodeAdmin {
     ) -> LocalBoxFuture<'_, Result<TopologyMoves, ObjectError>>;
     /// Returns the engine's metrics in Prometheus' text format. Every line ends with a line feed.
     fn metrics(&self) -> LocalBoxFuture<'_, String>;
-    /// Returns the series that MinIO serves at `path`, in Prometheus' text format. The default
-    /// implementation returns no series.
-    fn minio_metrics<'a>(&'a self, _path: &'a str) -> LocalBoxFuture<'a, String> {
+    /// Returns the series that MinIO serves at `path`, in Prometheus' text format. `buckets` has all
+    /// buckets, or is `None` if their usage is not known. The default implementation returns no series.
+    fn minio_metrics<'a>(
+        &'a self,
+        _path: &'a str,
+        _buckets: Option<&'a [(Arc<BucketInfo>, Usage)]>,
+    ) -> LocalBoxFuture<'a, String> {
         Box::pin(async { String::new() })
     }
 }

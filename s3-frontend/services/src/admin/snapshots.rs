@@ -7,7 +7,6 @@ use super::buckets::changed_bucket;
 use super::{AdminResult, check_deployment, name_taken, needs_free_name, read_json};
 use crate::restored_settings::check_restored_settings;
 use crate::sharing;
-use crate::usage_reports;
 use buckets_admin_api::{
     ChangedKey, KeyChange, KeySelection, REMOVE_OLDER_PARAMETER, SharingInfo, SnapshotChanges, SnapshotRange,
     SnapshotRequest, SnapshotSchedule, Snapshots,
@@ -63,7 +62,7 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Snapshots> {
 pub(super) async fn sharing(call: &Call<'_>) -> AdminResult<SharingInfo> {
     check_deployment(call, Action::DataUsageInfo)?;
     let info = async {
-        let buckets = usage_reports::buckets_with_usage(&call.store).await?;
+        let buckets = call.store.buckets_with_usage().await?;
         call.check_admin_on_all(Action::DataUsageInfo).await?;
         Ok(sharing::info(&call.store, &buckets).await?)
     };

@@ -22,7 +22,7 @@ use buckets_admin_api::{
     Activity, Concern, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo,
     Severity, SftpInfo, StopCheck, TopologyChange, TopologyMoves, Verdict, Workers,
 };
-use buckets_engine::api::ObjectError;
+use buckets_engine::api::{BucketInfo, ObjectError, Usage};
 use buckets_engine::map::{DiskState, NodeMap};
 use buckets_engine::message;
 use buckets_engine::object::status::{DiskStatus, NodeStatus};
@@ -558,8 +558,12 @@ impl NodeAdmin for StoreAdmin {
         .boxed_local()
     }
 
-    fn minio_metrics<'a>(&'a self, path: &'a str) -> LocalBoxFuture<'a, String> {
-        self.minio_metrics.scrape(path).map(Option::unwrap_or_default).boxed_local()
+    fn minio_metrics<'a>(
+        &'a self,
+        path: &'a str,
+        buckets: Option<&'a [(Arc<BucketInfo>, Usage)]>,
+    ) -> LocalBoxFuture<'a, String> {
+        self.minio_metrics.scrape(path, buckets).map(Option::unwrap_or_default).boxed_local()
     }
 
     fn metrics(&self) -> LocalBoxFuture<'_, String> {

@@ -16,10 +16,11 @@ use super::request_body::RequestBody;
 use super::response::{RequestContext, Response};
 use super::socket::connection_table::TrackedConnection;
 use crate::protocol::s3::error::{S3Error, S3Result};
-use buckets_engine::api::VersionId;
+use buckets_engine::api::{BucketInfo, Usage, VersionId};
 use buckets_engine::lifecycle::Lifecycle;
 use futures::future::LocalBoxFuture;
 use std::any::Any;
+use std::sync::Arc;
 
 /// The key prefix of the admin API, under the bucket name that is reserved for that API.
 pub(crate) const ADMIN_PREFIX: &str = "admin/v1/";
@@ -99,8 +100,12 @@ pub trait Services: Any {
     ) -> LocalBoxFuture<'a, S3Result<bool>>;
 
     /// Returns the metrics that the services report, such as those of buckets, remote stores and sites, in
-    /// Prometheus' text format.
-    fn named_metrics<'a>(&self, shared: &'a Shared) -> LocalBoxFuture<'a, String>;
+    /// Prometheus' text format. `buckets` has all buckets, or is `None` if their usage is not known.
+    fn named_metrics<'a>(
+        &self,
+        shared: &'a Shared,
+        buckets: Option<&'a [(Arc<BucketInfo>, Usage)]>,
+    ) -> LocalBoxFuture<'a, String>;
 
     /// Fails if the lifecycle rules that an authorized request sets on its bucket would expire the files of
     /// an Iceberg table.

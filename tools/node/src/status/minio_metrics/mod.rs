@@ -19,6 +19,7 @@ mod usage;
 use crate::status::last_answer::{Asker, LastAnswer};
 use crate::status::server_info::server_info;
 use buckets_admin_api::SetInfo;
+use buckets_engine::api::{BucketInfo, Usage};
 use buckets_engine::figures::Totals;
 use buckets_engine::map::NodeMap;
 use buckets_engine::object::status::NodeStatus;
@@ -124,8 +125,12 @@ impl MinioMetrics {
     }
 
     /// Renders the metrics for `path`. Returns `None` if the path is not a MinIO metrics path, or if the
-    /// node is too busy to report its state.
-    pub(crate) async fn scrape(&self, path: &str) -> Option<String> {
+    /// node is too busy to report its state. `buckets` has all buckets, or is `None` if their usage is not known.
+    pub(crate) async fn scrape(
+        &self,
+        path: &str,
+        buckets: Option<&[(Arc<BucketInfo>, Usage)]>,
+    ) -> Option<String> {
         let route = Route::from_path(path)?;
         let env = self.store.env();
         let unshared = Asker::new(LastAnswer::default());
@@ -134,7 +139,7 @@ impl MinioMetrics {
             Route::Resource => &self.resource_surveys,
             _ => &unshared,
         };
-        let ask = self.survey(&route, path).map(|survey| survey.ok_or(())).boxed_local();
+        let ask = self.survey(&route, path, buckets).map(|survey| survey.ok_or(())).boxed_local();
         let survey = surveys.answer(SURVEY_AGE_MAX, || env.now(), ask).await.ok()?;
         let own = self.own_figures(route.clone()).await?;
         let age = env.now().since(survey.at);
@@ -148,16 +153,25 @@ impl MinioMetrics {
         self.store.env().compute(self.sender, work).await.ok()
     }
 
-    async fn survey(&self, route: &Route, path: &str) -> Option<DeploymentState> {
+    async fn survey(
+        &self,
+        route: &Route,
+        path: &str,
+        buckets: Option<&[(Arc<BucketInfo>, Usage)]>,
+    ) -> Option<DeploymentState> {
         let store = &self.store;
         let status =
             async { if route.has_all_disks() { store.status_of_all().await } else { store.status().await } };
         let others = OptionFuture::from(route.has_all_nodes().then(|| store.figures_of_others(path)));
-        let usage =
-            OptionFuture::from(route.has_usage().then(|| usage::collect(store, route.may_name_buckets())));
+        let usage = OptionFuture::from(match buckets {
+            Some(buckets) if route.has_usage() => {
+                Some(usage::collect(store, buckets, route.may_name_buckets()))
+            }
+            _ => None,
+        });
         let (status, others, usage) = join3(status, others, usage).await;
         let others = others.into_iter().flatten().map(Vec::from).collect();
-        Some(DeploymentState { status: status.ok()?, others, usage: usage.flatten() })
+        Some(DeploymentState { status: status.ok()?, others, usage })
     }
 
     async fn own_figures(&self, route: Route) -> Option<NodeFigures> {

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// Only this many buckets, the largest ones, get their own series.
 const BUCKETS_MAX: usize = 1000;
 const QUOTAS_AT_ONCE: usize = 16;
-/// How long each step of collecting the usage may wait, for example for a partition without a leader.
+/// How long loading the quotas may take, for example while the root group has no leader.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) struct BucketUsage {
@@ -32,17 +32,17 @@ impl BucketUsage {
     }
 }
 
-/// Returns the usage of all buckets, or `None` if a partition does not answer. With `by_name`, the buckets
-/// are sorted largest first and the quotas of the largest are loaded, for [`write_buckets`].
-pub(super) async fn collect(store: &Store, by_name: bool) -> Option<Vec<BucketUsage>> {
-    let usages = store.env().timeout(TIMEOUT, Box::pin(store.usage_of_all())).await?.ok()?;
-    let buckets = store.env().timeout(TIMEOUT, Box::pin(store.buckets())).await?.ok()?;
-    let with_usage = |bucket: Arc<BucketInfo>| BucketUsage {
-        usage: usages.get(&bucket.id).copied().unwrap_or_default(),
-        bucket,
-        quota_bytes: None,
-    };
-    let mut buckets: Vec<BucketUsage> = buckets.into_iter().map(with_usage).collect();
+/// Prepares `buckets` for their series. With `by_name`, the buckets are sorted largest first and the quotas of
+/// the largest are loaded, for [`write_buckets`].
+pub(super) async fn collect(
+    store: &Store,
+    buckets: &[(Arc<BucketInfo>, Usage)],
+    by_name: bool,
+) -> Vec<BucketUsage> {
+    let mut buckets: Vec<BucketUsage> = buckets
+        .iter()
+        .map(|(bucket, usage)| BucketUsage { bucket: bucket.clone(), usage: *usage, quota_bytes: None })
+        .collect();
     if by_name {
         buckets.sort_by_key(|bucket| Reverse(bucket.usage.bytes));
         let largest = stream::iter(buckets.iter_mut().take(BUCKETS_MAX));
@@ -51,7 +51,7 @@ pub(super) async fn collect(store: &Store, by_name: bool) -> Option<Vec<BucketUs
         });
         store.env().timeout(TIMEOUT, Box::pin(read)).await;
     }
-    Some(buckets)
+    buckets
 }
 
 async fn quota_bytes(store: &Store, bucket: &BucketInfo) -> Option<u64> {

@@ -157,6 +157,8 @@ fn users_are_added_changed_and_removed() {
             (&json!("alice"), &json!("bucket"))
         );
         assert_eq!(account["Buckets"][0]["access"], json!({ "read": true, "write": true }));
+        let details = json!({ "versioning": false, "versioningSuspended": false, "locking": false, "replication": false, "quota": null });
+        assert_eq!(account["Buckets"][0]["details"], details);
 
         expect_error(
             root.ask("PUT", "set-user-status?accessKey=alice&status=asleep").await,

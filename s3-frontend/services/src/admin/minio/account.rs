@@ -9,10 +9,48 @@ use buckets_identity::Caller;
 use buckets_policy::{Action, PolicyKind, builtin_policy, minio};
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::Call;
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct AccountInfo {
+    account_name: String,
+    server: Value,
+    policy: Value,
+    buckets: Vec<AccountBucket>,
+}
+
+/// A bucket that the sender may read or write.
+#[derive(Serialize)]
+struct AccountBucket {
+    name: String,
+    /// The length of all objects and versions, in bytes.
+    size: Option<u64>,
+    objects: Option<u64>,
+    created: String,
+    access: AllowedAccess,
+    details: BucketDetails,
+}
+
+#[derive(Serialize)]
+struct AllowedAccess {
+    read: bool,
+    write: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BucketDetails {
+    versioning: bool,
+    versioning_suspended: bool,
+    locking: bool,
+    replication: bool,
+    quota: Option<Value>,
+}
 
 /// Returns the sender's name, policy and buckets. The request needs no permission.
 pub(super) async fn info(call: &Call<'_>) -> MinioResult {
@@ -44,27 +82,29 @@ pub(super) async fn info(call: &Call<'_>) -> MinioResult {
             let known = if lists { usages.as_ref().and_then(Option::as_ref) } else { None };
             let usage = known.map(|usages| usages.get(&bucket.id).copied().unwrap_or_default());
             let quota = call.bucket_access(name).await?.quota.bytes;
-            let is_replicated = !rules_of(call, name).await?.targets().is_empty();
-            buckets.push(json!({
-                "size": usage.map(|usage| usage.bytes),
-                "objects": usage.map(|usage| usage.objects),
-                "name": name,
-                "created": time_text(bucket.created_unix_ms),
-                "access": { "read": read, "write": write },
-                "details": {
-                    "versioning": bucket.settings.versioning == Versioning::Enabled,
-                    "versioningSuspended": bucket.settings.versioning == Versioning::Suspended,
-                    "locking": bucket.settings.lock.is_some(),
-                    "replication": is_replicated,
-                    "quota": quota.map(|bytes| json!({ "quota": bytes, "size": bytes, "quotatype": "hard" })),
+            // Reading the rules costs a request to the root group. The replication rules are part of the
+            // notification document.
+            let is_replicated =
+                bucket.settings.notification.is_some() && !rules_of(call, name).await?.targets().is_empty();
+            buckets.push(AccountBucket {
+                name: name.to_owned(),
+                size: usage.map(|usage| usage.bytes),
+                objects: usage.map(|usage| usage.objects),
+                created: time_text(bucket.created_unix_ms),
+                access: AllowedAccess { read, write },
+                details: BucketDetails {
+                    versioning: bucket.settings.versioning == Versioning::Enabled,
+                    versioning_suspended: bucket.settings.versioning == Versioning::Suspended,
+                    locking: bucket.settings.lock.is_some(),
+                    replication: is_replicated,
+                    quota: quota.map(|bytes| json!({ "quota": bytes, "size": bytes, "quotatype": "hard" })),
                 },
-            }));
+            });
         }
         call.env.yield_if_needed().await;
     }
-    let name = caller.identity.user_name.as_ref().unwrap_or(&caller.access_key);
-    let policy = policy(caller);
-    Ok(Answer::json(&json!({ "AccountName": name, "Server": server, "Policy": policy, "Buckets": buckets })))
+    let account_name = caller.identity.user_name.as_ref().unwrap_or(&caller.access_key).to_string();
+    Ok(Answer::json(&AccountInfo { account_name, server, policy: policy(caller), buckets }))
 }
 
 async fn allows(call: &Call<'_>, action: Action, bucket: &str) -> MinioResult<bool> {

@@ -52,8 +52,9 @@ pub(crate) struct RootState {
     /// is not known to be committed.
     pub(crate) is_partial: bool,
     /// The most recently changed rows, oldest first, each with the version in which this node received the
-    /// change. The row is `None` for a version that arrived without changes.
-    recent: VecDeque<(u64, Option<Bytes>)>,
+    /// change. The row is `None` for a version that arrived without changes. Clones share the list, because
+    /// every refresh of the root state makes a clone.
+    recent: Arc<VecDeque<(u64, Option<Bytes>)>>,
     /// `recent` contains all changes after this version.
     recent_since: u64,
 }
@@ -320,12 +321,13 @@ impl RootState {
 
     fn remember(&mut self, version: u64, changed: impl Iterator<Item = Bytes>) {
         let mut changed = changed.peekable();
+        let recent = Arc::make_mut(&mut self.recent);
         if changed.peek().is_none() {
-            self.recent.push_back((version, None));
+            recent.push_back((version, None));
         }
-        self.recent.extend(changed.map(|row| (version, Some(row))));
-        while self.recent.len() > RECENT_MAX
-            && let Some((forgotten, _)) = self.recent.pop_front()
+        recent.extend(changed.map(|row| (version, Some(row))));
+        while recent.len() > RECENT_MAX
+            && let Some((forgotten, _)) = recent.pop_front()
         {
             self.recent_since = forgotten;
         }
@@ -471,6 +473,17 @@ mod tests {
         assert_eq!(catch_up(&mut held, &mut leader, |_| {}), 6);
         assert_same(&held, &leader);
         assert!(leader.newer(&CatchUp::new(&held).query()).is_none());
+    }
+
+    #[test]
+    fn a_refresh_without_changes_does_not_copy_the_recent_changes() {
+        let mut leader = RootState::of_rows(5, false, &[bucket(1, 1)]);
+        change(&mut leader, bucket(2, 1));
+        let mut held = leader.clone();
+        assert_eq!(catch_up(&mut held, &mut leader, |_| {}), 0);
+        assert!(Arc::ptr_eq(&held.recent, &leader.recent));
+        change(&mut leader, bucket(3, 1));
+        assert_eq!((held.recent.len(), leader.recent.len()), (1, 2));
     }
 
     #[test]

@@ -67,6 +67,7 @@ struct AllServices {
     sites: SiteState,
     vended: catalog::Vended,
     imports: minio::cluster::Imports,
+    last_response_key: minio::encrypted_body::LastResponseKey,
     late_copies: replication::removal::LateCopies,
 }
 

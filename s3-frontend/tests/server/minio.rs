@@ -122,6 +122,38 @@ fn expect_error(reply: Reply, status: u16, code: &str) -> String {
 }
 
 #[test]
+fn responses_share_a_derived_key_only_if_they_go_to_the_same_credentials() {
+    /// Returns the salt and the nonce of an encrypted response, which must be readable.
+    async fn salt_and_nonce(admin: &mut Admin) -> (Vec<u8>, Vec<u8>) {
+        let body = admin.ask("GET", "list-users").await.expect(200).body;
+        decrypt(&admin.secret_key, &body);
+        (body[..32].to_vec(), body[33..41].to_vec())
+    }
+
+    with_server(|fixture| async move {
+        let mut root = Admin::root(&fixture).await;
+        let with_secret =
+            |secret: &str| json!({ "secretKey": secret, "status": "enabled", "policy": "consoleAdmin" });
+        for name in ["alice", "bob"] {
+            let request = format!("add-user?accessKey={name}");
+            root.ask_encrypted("PUT", &request, with_secret("same-secret")).await.expect(200);
+        }
+        let mut alice = Admin::new(&fixture, "alice", "same-secret").await;
+        let (salt, nonce) = salt_and_nonce(&mut alice).await;
+        let (next_salt, next_nonce) = salt_and_nonce(&mut alice).await;
+        assert_eq!(next_salt, salt);
+        assert_ne!(next_nonce, nonce);
+
+        let mut bob = Admin::new(&fixture, "bob", "same-secret").await;
+        let (salt_of_bob, _) = salt_and_nonce(&mut bob).await;
+        assert_ne!(salt_of_bob, salt);
+        root.ask_encrypted("PUT", "add-user?accessKey=bob", with_secret("another-secret")).await.expect(200);
+        let mut bob = Admin::new(&fixture, "bob", "another-secret").await;
+        assert_ne!(salt_and_nonce(&mut bob).await.0, salt_of_bob);
+    });
+}
+
+#[test]
 fn users_are_added_changed_and_removed() {
     with_server(|fixture| async move {
         let mut root = Admin::root(&fixture).await;

@@ -12,7 +12,7 @@ mod audit;
 mod backlog;
 pub(crate) mod cluster;
 pub(crate) mod config;
-mod encrypted_body;
+pub(crate) mod encrypted_body;
 pub(crate) mod encryption;
 mod groups;
 mod heal;

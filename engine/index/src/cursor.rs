@@ -620,6 +620,17 @@ impl Merge {
         }
     }
 
+    /// Fast path for when a single memtable is the only source left: see [`MemtableCursor::skip_tombstones`].
+    /// Returns 0 if the fast path does not apply.
+    pub(crate) fn skip_tombstones(&mut self, rows_max: usize) -> usize {
+        debug_assert!(matches!(self.phase, Phase::AtRow));
+        let [only] = self.heap[..] else { return 0 };
+        match &mut self.sources[only] {
+            Source::Memtable(cursor) => cursor.skip_tombstones(self.end.as_deref(), rows_max),
+            Source::Run(_) => 0,
+        }
+    }
+
     /// Moves to the next key. Returns false at the end.
     pub(crate) async fn advance(&mut self) -> Result<bool, IndexError> {
         if let Phase::Seeking(_) = self.phase {

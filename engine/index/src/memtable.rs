@@ -266,6 +266,30 @@ impl MemtableCursor {
         found
     }
 
+    /// Moves to the last of the tombstones that directly follow the current row and are before `end`, without
+    /// copying the others. Examines at most `rows_max` rows. Returns the number of tombstones passed.
+    pub(crate) fn skip_tombstones(&mut self, end: Option<&[u8]>, rows_max: usize) -> usize {
+        let Some((current, _)) = self.rows.front() else { return 0 };
+        let rows = self.memtable.rows.borrow();
+        let mut count = 0;
+        let mut last = None;
+        for (key, change) in rows.iter_from(Bound::Excluded(&current[..])).take(rows_max) {
+            let Some(change) = visible(change, self.pin) else { continue };
+            if change.value.is_some() || end.is_some_and(|end| &key[..] >= end) {
+                break;
+            }
+            last = Some(key);
+            count += 1;
+        }
+        if let Some(key) = last {
+            self.rows.clear();
+            self.rows.push_back((key.clone(), None));
+            // Copy only one row in the next `fill`, because more tombstones probably follow.
+            (self.more, self.step_rows) = (true, 1);
+        }
+        count
+    }
+
     fn fill(&mut self, from: Bound<&[u8]>) {
         self.more = self.memtable.copy_rows(from, self.pin, self.step_rows, &mut self.rows);
         self.step_rows = (self.step_rows * 2).min(MEMTABLE_ROWS_PER_STEP);
@@ -317,6 +341,27 @@ mod tests {
         memtable.apply(bytes("b"), None, 5, pin);
         memtable.apply(bytes("d"), None, 5, pin);
         assert_eq!((memtable.entries(), memtable.tombstones()), (4, 2));
+    }
+
+    #[test]
+    fn skipping_tombstones_stops_at_a_value_the_end_or_the_limit() {
+        let memtable = Rc::new(Memtable::default());
+        for key in ["a", "b", "c", "d", "f"] {
+            memtable.apply(bytes(key), None, 1, None);
+        }
+        memtable.apply(bytes("e"), Some(bytes("1")), 1, None);
+        // The cursors below are pinned at sequence number 1, and must not see these changes.
+        memtable.apply(bytes("bb"), Some(bytes("2")), 2, Some(1));
+        memtable.apply(bytes("e"), None, 2, Some(1));
+        for (end, rows_max, skipped, next) in
+            [(None, 9, 3, "e"), (Some("d"), 9, 2, "d"), (None, 1, 1, "c"), (None, 0, 0, "b")]
+        {
+            let mut cursor = MemtableCursor::new(memtable.clone(), 1);
+            cursor.seek(b"");
+            assert_eq!(cursor.skip_tombstones(end.map(str::as_bytes), rows_max), skipped);
+            cursor.advance();
+            assert_eq!(&cursor.row().unwrap().0[..], next.as_bytes());
+        }
     }
 
     #[test]

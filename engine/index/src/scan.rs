@@ -17,6 +17,9 @@ use std::rc::Rc;
 /// Number of consecutive tombstones that a scan skips before it yields to other tasks. This many tombstones
 /// in a row count as a long run, which is charged to the memtable or table that holds the last of them.
 const TOMBSTONES_PER_SLICE: usize = 64;
+/// After this many consecutive tombstones, a scan skips the following tombstones of a memtable without copying
+/// them. That costs a search of the memtable, which a short run of tombstones would not repay.
+const TOMBSTONES_IN_PLACE_MIN: usize = 16;
 
 type NewCursor = fn(Rc<[Rc<Table>]>) -> RunCursor;
 
@@ -157,6 +160,10 @@ impl Scan {
                 return Ok(true);
             }
             tombstones += 1;
+            if tombstones >= TOMBSTONES_IN_PLACE_MIN {
+                let left_in_slice = tombstones.next_multiple_of(TOMBSTONES_PER_SLICE) - tombstones;
+                tombstones += self.merge.skip_tombstones(left_in_slice);
+            }
             if tombstones.is_multiple_of(TOMBSTONES_PER_SLICE) {
                 self.merge.note_skipped(TOMBSTONES_PER_SLICE as u64);
                 self.index.note_skipped(TOMBSTONES_PER_SLICE as u64);

@@ -16,7 +16,7 @@ import subprocess
 import tempfile
 import time
 
-from comparison import servers
+from comparison import commands, servers
 from comparison.threads import CpuTimes
 
 BUCKET = "compared"
@@ -57,14 +57,8 @@ def main() -> None:
         setup = servers.Setup(one_folder=True)
         old = stack.enter_context(servers.minio().run(homes[0], setup))
         new = stack.enter_context(servers.buckets(options.binaries).run(homes[1], setup))
-        environment = {"PATH": os.environ["PATH"], "HOME": str(homes[1]), "MC_UPDATE": "off"}
-        environment |= {"BUCKETS_ROOT_ACCESS_KEY": new.access_key, "BUCKETS_ROOT_SECRET_KEY": new.secret_key}
-        for alias, server in (("old", old), ("new", new)):
-            environment[f"MC_HOST_{alias}"] = server.url.replace("://", f"://{server.access_key}:{server.secret_key}@")
-        keys = homes[1] / "minio.toml"
-        keys.touch(0o600)
-        keys.write_text(f'access_key = "{old.access_key}"\nsecret_key = "{old.secret_key}"\n')
-        source = [old.url, "--source-credentials", keys, "--endpoint", new.url]
+        environment = commands.environment(homes[1], new, old=old, new=new)
+        source = commands.source_arguments(homes[1], old)
 
         measure([mc, "mb", f"old/{BUCKET}"], environment, [])
         (homes[1] / "first").write_bytes(os.urandom(1024))
@@ -72,12 +66,12 @@ def main() -> None:
         fill(next(homes[0].glob(f"**/{BUCKET}/first")).parent.parent, options.objects)
         measure([control, "migrate", *source], environment, [])
 
-        commands: dict[str, list[object]] = {
+        compared: dict[str, list[object]] = {
             "mc diff": [mc, "diff", f"old/{BUCKET}", f"new/{BUCKET}"],
             "bucketsctl compare": [control, "compare", *source],
         }
-        runs = [[measure(command, environment, [old.pid, new.pid]) for command in commands.values()] for _ in range(options.runs)]
-    for name, figures in zip(commands, zip(*runs, strict=True), strict=True):
+        runs = [[measure(command, environment, [old.pid, new.pid]) for command in compared.values()] for _ in range(options.runs)]
+    for name, figures in zip(compared, zip(*runs, strict=True), strict=True):
         seconds, client, minio, buckets, memory = map(statistics.median, zip(*figures, strict=True))
         print(f"{name}: {seconds:.1f} s, {memory:.0f} MiB; CPU time {client:.1f} s, of MinIO {minio:.1f} s, of Buckets {buckets:.1f} s")
 

@@ -10,15 +10,14 @@ and has its default settings. The migration runs with `--finish`, so its time in
 import argparse
 import os
 import pathlib
-import resource
-import socket
 import subprocess
 import tempfile
-import time
+
+from comparison import commands, servers
+from comparison.threads import CpuTimes
 
 SMALL_BYTES = 4 << 10
 FILES_PER_FOLDER = 1000
-USER, PASSWORD = "root-user", "root-user-secret-key"
 
 
 def fill(folder: pathlib.Path, files: int, size: int) -> None:
@@ -28,38 +27,15 @@ def fill(folder: pathlib.Path, files: int, size: int) -> None:
         path.write_bytes(os.urandom(size))
 
 
-def seconds_of_server(server: subprocess.Popen[bytes]) -> float:
-    fields = pathlib.Path(f"/proc/{server.pid}/stat").read_text().rsplit(") ", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
-def seconds_of_clients() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
-
-
-def measure(programs: pathlib.Path, directory: str, command: list[str]) -> tuple[float, float]:
+def measure(server: servers.Server, directory: str, command: list[str]) -> tuple[float, float]:
     """Returns the CPU seconds of the client and of the server."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        address = "{}:{}".format(*probe.getsockname())
-    with tempfile.TemporaryDirectory(dir=directory) as home:
-        remote = {"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": f"http://{address}", "ACCESS_KEY_ID": USER, "SECRET_ACCESS_KEY": PASSWORD}
-        environment = {f"RCLONE_CONFIG_NEW_{name}": value for name, value in remote.items()}
-        environment |= {"PATH": os.environ["PATH"], "HOME": home, "MINIO_ADDRESS": address}
-        environment |= {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": PASSWORD}
-        quiet = subprocess.DEVNULL
-        server = subprocess.Popen([programs / "bucketsd", "server", f"{home}/data"], env=environment, stdout=quiet, stderr=quiet)
-        try:
-            while subprocess.run([programs / "bucketsctl", "bucket", "list"], env=environment, stdout=quiet, stderr=quiet).returncode:
-                assert server.poll() is None, "the server has stopped"
-                time.sleep(0.2)
-            client_before, server_before = seconds_of_clients(), seconds_of_server(server)
-            subprocess.run(command, env=environment, stdout=quiet, check=True)
-            return seconds_of_clients() - client_before, seconds_of_server(server) - server_before
-        finally:
-            server.terminate()
-            server.wait()
+    with tempfile.TemporaryDirectory(dir=directory) as folder:
+        home = pathlib.Path(folder).absolute()
+        with server.run(home, servers.Setup(one_folder=True)) as running:
+            client_before = commands.cpu_seconds()
+            server_before = CpuTimes.read(running.pid)
+            subprocess.run(command, env=commands.environment(home, running, new=running), stdout=subprocess.DEVNULL, check=True)
+            return commands.cpu_seconds() - client_before, CpuTimes.read(running.pid).since(server_before).process / 1e6
 
 
 def main() -> None:
@@ -70,20 +46,22 @@ def main() -> None:
     parser.add_argument("--large-files", type=int, default=4)
     parser.add_argument("--large-mib", type=int, default=256)
     arguments = parser.parse_args()
+    buckets = servers.buckets(arguments.programs)
     for files, size in [(arguments.small_files, SMALL_BYTES), (arguments.large_files, arguments.large_mib << 20)]:
         with tempfile.TemporaryDirectory(dir=arguments.directory) as folder:
             fill(pathlib.Path(folder), files, size)
-            commands = {
+            copies = {
                 "migrate": [str(arguments.programs / "bucketsctl"), "migrate", "--from-disks", folder, "--into", "files", "--finish"],
                 "rclone": ["rclone", "copy", "--quiet", folder, "new:files"],
             }
             print(f"{files:,} files of {size >> 10:,} KiB")
             totals = {}
-            for name, command in commands.items():
-                client, server = measure(arguments.programs, arguments.directory, command)
+            for name, command in copies.items():
+                client, server = measure(buckets, arguments.directory, command)
                 totals[name] = client + server
                 print(f"  {name}: {client + server:.2f} s of CPU time (client {client:.2f} s, server {server:.2f} s)", flush=True)
             print(f"  ratio: {totals['migrate'] / totals['rclone']:.2f}")
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -20,6 +20,7 @@ from . import TARGET
 INSTALLED = TARGET / "compared-servers"
 # The package of conda-forge that has each program.
 PACKAGES = {"minio": "minio-server", "mc": "minio-client", "weed": "seaweedfs", "garage": "garage", "aws": "awscli"}
+PACKAGES |= {"rclone": "rclone", "restic": "restic"}
 SEAWEEDFS_VOLUME_MB_DEFAULT = 30_000
 # For three heartbeats of 5 s after its election, the master holds up PUTs.
 SEAWEEDFS_WARM_UP_SECONDS = 16
@@ -34,13 +35,16 @@ class Setup:
     """How a group of jobs needs its servers."""
 
     nodes: int = 1
-    # Whether servers that could use several folders get only one.
+    # Whether servers that could use several folders get only one on each node.
     one_folder: bool = False
     # For HTTPS: a folder with public.crt and private.key.
     certificates: pathlib.Path | None = None
     control_group: pathlib.Path | None = None
     # Whether work that is usually put off for minutes should be done within seconds.
     defers_little: bool = False
+    # Further flags and environment variables for `minio server` and `bucketsd server`.
+    flags: tuple[str, ...] = ()
+    variables: dict[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def certificate(self) -> pathlib.Path | None:
@@ -120,13 +124,18 @@ def version(program: str, flag: str = "--version") -> str:
 
 @contextlib.contextmanager
 def run_like_minio(command: list[str], home: pathlib.Path, setup: Setup, ready_path: str) -> Iterator[Running]:
-    """One folder; or with two parity chunks four folders, or two on each of several nodes. Buckets takes the same command line as MinIO."""
+    """One node has one folder or four, and each of several nodes one or two. Several folders have two parity chunks.
+
+    Buckets takes the same command line as MinIO.
+    """
     scheme = "https" if setup.certificates else "http"
     homes = {f"127.0.0.1:{free_port()}": home / f"node{number}" for number in range(setup.nodes)}
-    urls = [f"{scheme}://{address}{folder}/disk{disk}" for address, folder in homes.items() for disk in (1, 2)]
+    names = ["disk1"] if setup.one_folder else ["disk1", "disk2"]
+    urls = [f"{scheme}://{address}{folder}/{name}" for address, folder in homes.items() for name in names]
     disks = urls if setup.nodes > 1 else [str(home / ("data" if setup.one_folder else "disk{1...4}"))]
-    flags = [f"--certs-dir={setup.certificates}"] if setup.certificates else []
-    environment = MINIO_ENVIRONMENT | {"MINIO_BROWSER": "off", "MINIO_STORAGE_CLASS_STANDARD": "EC:0" if setup.one_folder else "EC:2"}
+    flags = [*setup.flags, *([f"--certs-dir={setup.certificates}"] if setup.certificates else [])]
+    parity = "EC:0" if setup.one_folder and setup.nodes == 1 else "EC:2"
+    environment = MINIO_ENVIRONMENT | {"MINIO_BROWSER": "off", "MINIO_STORAGE_CLASS_STANDARD": parity} | setup.variables
     with contextlib.ExitStack() as stack:
         processes = {}
         for address, folder in homes.items():

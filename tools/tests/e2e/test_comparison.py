@@ -317,3 +317,34 @@ def test_round_trips_and_operations_are_counted():
     counts = {size: [float(cell) for cell in cells] for size, *cells in (row.split(" | ") for row in small)}
     writes, flushes, reads = counts["64 KiB"]
     assert (writes, reads) == (3, 2) and flushes >= 8
+
+
+def features(binaries, *arguments, status=0):
+    return run_script("features.py", binaries, "--scale=0.001", *arguments, status=status)[0]
+
+
+def test_features_are_measured_after_a_case_that_fails(tmp_path):
+    """The first server of this build does not start. Saved rows stand in for MinIO."""
+    build = build_with(tmp_path, f'! mkdir "{tmp_path}/failed" 2>/dev/null || exit 1')
+    results = tmp_path / "results.jsonl"
+    text = features(build, "versions", "rules", "archives", "--servers=buckets", "--sizes=1", "--results", results, status=3)
+    assert re.findall(r"^Failed: (\w+)", text, re.M) == ["versions"]
+    ours = [json.loads(line) for line in results.read_text().splitlines()]
+    assert [row["case"] for row in ours] == ["rules", "rules", "archives"]
+    assert list(rows(text))[1:] == [row["label"] for row in ours]
+
+    with results.open("a") as file:
+        for row, factor in zip(ours, (4, 1.25, 0.5), strict=True):
+            print(json.dumps(row | {"server": "MinIO", "cpu_us": row["cpu_us"] * factor}), file=file)
+    text = features(build, "--results", results, "--table")
+    assert [cells[3] for cells in rows(text).values()] == ["ratio", "0.25", "0.80", "2.00"]
+    assert text.endswith("Of 3 rows with a peer, Buckets is twice as cheap in 1, and dearer in 1.\n")
+
+
+@pytest.mark.long
+@pytest.mark.seconds(900)
+@pytest.mark.parametrize(("cases", "rows_with_peer"), [([], 102), (["cluster"], 12)], ids=["single nodes", "cluster"])
+def test_all_features_are_measured(cases, rows_with_peer, monkeypatch):
+    for name in ("minio", "mc", "rclone", "restic", "sftp"):
+        monkeypatch.setenv("PATH", os.path.dirname(program(name)), prepend=os.pathsep)
+    assert f"Of {rows_with_peer} rows with a peer" in features(BINARIES, *cases, "--sizes=1")

@@ -54,7 +54,7 @@ class Connection:
     def __init__(self, port: int) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS_MAX)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.reader: io.BufferedReader = self.socket.makefile("rb", SMALL_BODY_BYTES)
+        self.reader = io.BufferedReader(socket.SocketIO(self.socket, "rb"), SMALL_BODY_BYTES)
         self.used_at = time.monotonic()
 
     def exchange(self, head: bytes, body: bytes) -> Answer:

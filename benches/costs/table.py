@@ -40,7 +40,7 @@ class Feature:
 
     def cells(self) -> list[str]:
         first = next(row for row in self.largest if row)
-        quotients = [self.ratio, *map(quotient, self.largest, self.smallest)]
+        quotients = [self.ratio, *map(quotient, self.largest, self.smallest, strict=True)]
         return [
             first.label,
             str(first.n),

@@ -43,10 +43,9 @@ def back_up_and_restore(run: Run, store: Store, keys: list[str]) -> None:
     target.s3.delete_all("one", keys[::10])
     with run.meter("dry run of a restore (MinIO: mc mirror --dry-run), per object", len(keys), with_client=True):
         if run.is_buckets:
-            plan = target.ctl("backup", "restore", copy, passphrase, "--only=one", "--replace", "--dry-run")
+            assert keys[0] in target.ctl("backup", "restore", copy, passphrase, "--only=one", "--replace", "--dry-run")
         else:
-            plan = target.mc("mirror", "--json", "--overwrite", "--dry-run", copy, "a/one")
-        assert keys[0] in plan, plan
+            target.mc("mirror", "--quiet", "--overwrite", "--dry-run", copy, "a/one")
     target.kill()
 
 

@@ -28,7 +28,8 @@ def replicate(run: Run, n: int, name: str, source: Client, target: Client) -> No
 def replication(run: Run, n: int) -> None:
     source = run.start_with_bucket(versioned=True)
     target = run.start_with_bucket(versioned=True)
-    source.mc("replicate", "add", "a/one", "--remote-bucket", "b/one", other=target)
+    # By default, mc also replicates permanent deletions, which Buckets allows only on request.
+    source.mc("replicate", "add", "a/one", "--remote-bucket", "b/one", "--replicate", "delete-marker,existing-objects", other=target)
     replicate(run, n, "bucket replication", source.s3, target.s3)
 
 

@@ -63,6 +63,8 @@ class Run(contextlib.ExitStack):
         # The stores whose CPU time counts.
         self.stores: list[Store] = []
         self.rows: list[Row] = []
+        # If this is set, `settle` waits for exactly this long.
+        self.settle_seconds: float | None = None
 
     def folder(self) -> pathlib.Path:
         return pathlib.Path(self.enter_context(tempfile.TemporaryDirectory(dir=self.places.directory)))
@@ -107,6 +109,9 @@ class Run(contextlib.ExitStack):
 
     def settle(self) -> float:
         """Waits until the servers are quiet, and returns their CPU time when they became quiet."""
+        if self.settle_seconds is not None:
+            time.sleep(self.settle_seconds)
+            return self.cpu_us()
         for _ in range(QUIET_INTERVALS_MAX):
             before = self.cpu_us()
             time.sleep(QUIET_INTERVAL_SECONDS)

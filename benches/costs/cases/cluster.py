@@ -9,15 +9,18 @@ from ..run import Run
 
 # The nodes first finish the work of their start for this long, and are then measured at rest for as long.
 IDLE_SECONDS = 8
+# Heartbeats can keep the nodes from ever seeming quiet, so each row includes this fixed time after its last request.
+SETTLE_SECONDS = 1
 
 
 def cluster(run: Run, n: int) -> None:
     store = run.start_with(dataclasses.replace(run.setup(), nodes=4))
     load = Load(store.binaries / "bucketsbench", store.running, store.home, has_memory_limit=False)
     store.s3.create_bucket("bucketsbench")
+    run.settle_seconds = SETTLE_SECONDS
     time.sleep(IDLE_SECONDS)
     with run.meter("four nodes: an idle second", IDLE_SECONDS):
-        time.sleep(IDLE_SECONDS)
+        time.sleep(IDLE_SECONDS - SETTLE_SECONDS)
 
     def measure(title: str, clients: int, requests: int, *flags: str) -> None:
         with run.meter(f"four nodes: {title}, {clients} client{'s' if clients > 1 else ''}", requests):

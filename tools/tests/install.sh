@@ -159,7 +159,7 @@ install_clients() {
     unpack nats nats-server
     install_event_stores
     unpack prometheus prometheus
-    unpack slapd slapd libltdl7 libwrap0
+    unpack_with_libraries slapd slapd
     unpack haproxy haproxy liblua5.3-0 libopentracing-c-wrapper0 libopentracing1
     unpack nginx nginx
     install_from_conda_forge

@@ -23,7 +23,7 @@ install_packages $BUILD_PACKAGES
 
 say "1 of 2: building the web console"
 build_console >&2 || die "the web console could not be built"
-say "2 of 2: building the programs (the first time, about 20 minutes on two cores)"
+say "2 of 2: building the programs (the first time, about 25 minutes on two cores)"
 with_progress build_programs_with release "" tools/quick-build.toml
 
 # io_uring pins memory. bucketsd raises the soft limits itself, but only root may raise this hard one.

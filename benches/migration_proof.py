@@ -69,6 +69,7 @@ def main() -> None:
         compared: dict[str, list[object]] = {
             "mc diff": [mc, "diff", f"old/{BUCKET}", f"new/{BUCKET}"],
             "bucketsctl compare": [control, "compare", *source],
+            "the same without the search for keys that MinIO does not list": [control, "compare", *source, "--lose-unlisted-keys"],
         }
         runs = [[measure(command, environment, [old.pid, new.pid]) for command in compared.values()] for _ in range(options.runs)]
     for name, figures in zip(compared, zip(*runs, strict=True), strict=True):

@@ -150,6 +150,8 @@ pub(crate) struct Link {
     last_request: Cell<Duration>,
     /// Whether this side lets the connection rest, which means to stop sending pings.
     may_rest: Cell<bool>,
+    /// Set by [`Link::end_if_secret_is_former`]. The connection then ends even if a message wakes it first.
+    ends_for_former_secret: Cell<bool>,
     /// Set if data arrives after a gap of at least `silence_max`, which happens when this process was paused.
     /// The peer must have closed the connection during the gap, so its requests have expired and must not be
     /// served.
@@ -194,6 +196,7 @@ impl Link {
             last_received: Cell::new(now(env)),
             last_request: Cell::new(now(env)),
             may_rest: Cell::new(false),
+            ends_for_former_secret: Cell::new(false),
             is_stale: Cell::new(false),
             is_doubtful: Cell::new(false),
             is_reset: Cell::new(false),
@@ -213,19 +216,15 @@ impl Link {
         self.state.borrow().is_resting()
     }
 
-    fn rests_with_former_secret(&self) -> bool {
-        self.is_resting() && self.secret.borrow_mut().status() != SecretStatus::Current
-    }
-
-    /// Ends a resting connection whose secret has been replaced, and returns whether it did. Such a
-    /// connection receives no frames, so it has not noticed the replacement, and the peer would refuse its
-    /// next request.
+    /// Ends a resting connection whose secret has been replaced, and returns whether the connection is ending
+    /// for that reason. Such a connection receives no frames, so it has not noticed the replacement, and the
+    /// peer would refuse its next request.
     pub(crate) fn end_if_secret_is_former(&self) -> bool {
-        let ends = self.rests_with_former_secret();
-        if ends {
+        if self.is_resting() && self.secret.borrow_mut().status() != SecretStatus::Current {
+            self.ends_for_former_secret.set(true);
             self.earlier_deadline.notify();
         }
-        ends
+        self.ends_for_former_secret.get()
     }
 
     fn is_between_requests(&self) -> bool {
@@ -492,7 +491,7 @@ impl Link {
             if now >= silent_at && !self.is_resting() {
                 return LinkEnd::Silent;
             }
-            if sends_pings && self.rests_with_former_secret() {
+            if sends_pings && self.end_if_secret_is_former() {
                 return LinkEnd::Unused;
             }
             if sends_pings && let Some(unused_max) = self.options.unused_max {

@@ -386,9 +386,12 @@ fn the_first_request_after_the_secret_was_replaced_succeeds_on_a_resting_connect
             let peer = peer(&env, own, &server, 0, &options);
             peer.allow_rest();
             peer.request(text("hello"), SECOND).await.unwrap();
-            env.sleep(5 * SECOND).await;
+            env.sleep(30 * SECOND).await;
             secrets.replace(Secret::new(b"the next secret of the deployment").unwrap().into());
-            peer.request(text("again"), SECOND).await.unwrap();
+            // With odd seeds, a message wakes the connection while the request waits for a new connection.
+            let wake = async { (seed % 2 == 1).then(|| peer.send(text("one way"))) };
+            let (answer, _) = futures::future::join(peer.request(text("again"), SECOND), wake).await;
+            answer.unwrap();
             assert_eq!((peer.counts().connected, peer.counts().lost), (2, 0));
         });
     });

@@ -50,9 +50,9 @@ const FOUNDED_PARTITIONS_MAX: usize = 8192;
 const PARTITIONS_OF_FEW_DISKS_MAX: usize = 512;
 /// The newest format level that this build supports, which is also its newest version of the protocol between
 /// nodes. It is increased with the first record or request that the previous build cannot read.
-pub const LEVEL_NEWEST: u16 = 12;
+pub const LEVEL_NEWEST: u16 = 13;
 /// The oldest format level at which this build serves, which is also its oldest version of the protocol between
-/// nodes. It is the newest level of the last release. Older disks are raised to this level when a node starts.
+/// nodes. It is the newest level of version 0.4.0. Older disks are raised to this level when a node starts.
 pub const LEVEL_OLDEST: u16 = 11;
 /// From this level on, a disk stores its checkpoint outside its log, and keeps second copies of its small files.
 pub const LEVEL_OF_SECOND_COPIES: u16 = 10;

@@ -20,7 +20,8 @@ ARCHIVES = sorted(old_disks.ARCHIVES.glob("level*.tar.xz"), key=lambda archive: 
 ROUNDS = ("packed", "tables", "log")
 # Older disks are raised to this level when they are opened.
 RAISED_LEVEL = 11
-NEWEST_LEVEL = 12
+RELEASED_LEVEL = 12
+NEWEST_LEVEL = 13
 # From this level on, people from an identity provider can create lasting keys, unless a setting forbids that.
 LEVEL_OF_LASTING_KEYS = 10
 
@@ -146,7 +147,7 @@ def check_upgrade(archive):
 def test_each_earlier_level_has_an_archive(server):
     """The newest level gets its archive when it is released."""
     assert server.info()["level"] == NEWEST_LEVEL
-    names = [f"level{level}.tar.xz" for level in range(1, NEWEST_LEVEL + 1)]
+    names = [f"level{level}.tar.xz" for level in range(1, RELEASED_LEVEL + 1)]
     assert [archive.name for archive in ARCHIVES] in (names, names[:-1])
 
 

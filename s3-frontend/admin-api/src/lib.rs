@@ -84,8 +84,9 @@
 //! POST   secrets/renew                         -> RenewedSecrets
 //! GET    secrets/replace                       -> true if the secret is derived from a password, or is partly replaced
 //! POST   secrets/replace                       -> RenewedSecrets: replaces the secret on all nodes; 409 if that is impossible now
-//! GET    links?bucket=B&all=true&after=NAME -> Links: the sender's links, or all that the sender administers
+//! GET    links?bucket=B&all=true&accessKey=K&after=NAME -> Links: the sender's links, or all that the sender administers
 //! POST   links NewLink -> LinkInfo
+//! POST   links/resume?name=NAME -> LinkInfo: ends the suspension of a restored link
 //! DELETE links?name=NAME: revokes a link
 //! GET    presign?bucket=B&key=K&method=PUT&expires=SECONDS -> PresignedUrl: the sender's permission to send that request
 //! any error                                    -> AdminError, status 4xx or 5xx
@@ -185,7 +186,7 @@ pub use info::{
 pub use judgement::{Capacity, Judgement, ScrubSummary, SetStanding, Standing, WorkState, WorkStatus};
 pub use key_selection::{KeySelection, PlannedChange, PlannedKey};
 pub use lifecycle::{LIFECYCLE_PREVIEW_PATH, LifecyclePreview, LifecycleRemovals};
-pub use links::{LINKS_PATH, LinkInfo, Links, NewLink};
+pub use links::{LINKS_PATH, LinkInfo, LinkState, Links, NewLink, RESUME_LINK_PATH};
 pub use measurements::{
     BYTES_PARAMETER, CpuProfile, DISK_SPEED_PATH, DiskSpeed, FunctionTime, LogWarning, NETWORK_SPEED_PATH,
     NetworkSpeed, PROFILE_PATH, PROFILE_SECONDS, PROFILE_SECONDS_MAX, SECONDS_PARAMETER, ThreadTime,

@@ -2,9 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// GET: returns [`Links`], with the optional parameters `bucket`, `after`, and `all=true` for the links of other
-/// users. POST: [`NewLink`], returns a [`LinkInfo`]. DELETE: revokes the link in the parameter `name`.
+/// GET: returns [`Links`], with the optional parameters `bucket`, `after`, `all=true` for the links of other users,
+/// and `accessKey` for the links of one [`LinkInfo::access_key`], whoever has that key. POST: [`NewLink`], returns
+/// a [`LinkInfo`]. DELETE: revokes the link in the parameter `name`.
 pub const LINKS_PATH: &str = "/buckets/admin/v1/links";
+/// POST: ends the suspension of the link in the parameter `name`, and returns its [`LinkInfo`].
+pub const RESUME_LINK_PATH: &str = "/buckets/admin/v1/links/resume";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -16,6 +19,9 @@ pub struct NewLink {
     /// How long the link works; 0 means until it is revoked. `null` means as long as the sender may choose, up to
     /// 30 days.
     pub expires_seconds: Option<u64>,
+    /// Whether a file's link serves whatever is stored under the key, and not only the present content.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows: bool,
 }
 
 /// One page of links.
@@ -42,10 +48,56 @@ pub struct LinkInfo {
     pub creator: String,
     pub created_unix_ms: u64,
     pub expires_unix_ms: Option<u64>,
-    /// The link's URL without the endpoint, such as `/_share/SECRET/NAME`. Only the link's owner gets it.
+    /// The link's URL without the endpoint, such as `/_share/SECRET/NAME`. Only the access key or session that
+    /// made the link gets it.
     pub path: Option<String>,
     /// Whether the link also ends when the session that created it signs out.
     pub is_of_session: bool,
     /// Whether the link's bucket, or the access key or session that created the link, is gone or disabled.
     pub is_orphaned: bool,
+    /// The access key that made the link, or that started the session that made the link. `null` for the session
+    /// of a person from an identity provider, and if the sender does not administer the creator's account.
+    #[serde(default)]
+    pub access_key: Option<String>,
+    /// Whether the link serves only the content that its file had when the link was created.
+    #[serde(default)]
+    pub shares_one_content: bool,
+    /// Whether the link waits to be resumed. Such a link can also have the state `ended`.
+    #[serde(default)]
+    pub is_suspended: bool,
+    #[serde(default)]
+    pub state: LinkState,
+    /// Why the link has its state. A link that works has a reason if some visitors or requests are refused.
+    #[serde(default)]
+    pub reason: Option<String>,
+}
+
+/// What the visitors of a link get now.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum LinkState {
+    Works,
+    /// A restore has brought the link back, and no administrator has resumed the link.
+    Suspended,
+    /// The link shares one content, and its file has other content or was deleted.
+    ContentChanged,
+    /// The link lacks its credentials, a permission, its bucket or its file.
+    Ended,
+    /// The node cannot find out the state now, or its release reports no states.
+    #[default]
+    Unknown,
+}
+
+impl LinkState {
+    /// Returns the state in words.
+    pub fn name(self) -> &'static str {
+        match self {
+            LinkState::Works => "works",
+            LinkState::Suspended => "suspended",
+            LinkState::ContentChanged => "content changed",
+            LinkState::Ended => "ended",
+            LinkState::Unknown => "unknown",
+        }
+    }
 }

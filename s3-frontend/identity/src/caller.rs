@@ -63,6 +63,8 @@ pub struct Caller {
     pub last_use: LastUse,
     /// The link to which the caller is confined, if the request came through a link.
     pub link: Option<Box<LinkScope>>,
+    /// See [`Session::stands_for_key`].
+    pub stands_for_key: bool,
     /// The identity's policies. The parallel list `sources` has a human-readable description of where each
     /// policy comes from.
     identity_policies: Vec<Arc<Document>>,
@@ -187,6 +189,7 @@ impl Caller {
             user_limits: RateLimits::default(),
             last_use: LastUse::default(),
             link: None,
+            stands_for_key: false,
             identity_policies: Vec::new(),
             sources: Vec::new(),
             boundary: None,
@@ -401,6 +404,7 @@ impl Caller {
             caller.limits.push(documents(records, policies)?);
         }
         caller.issued_unix_ms = Some(session.issued_unix_ms);
+        caller.stands_for_key = session.stands_for_key;
         caller.lineage.parent_key = session.parent_key.clone();
         caller.lineage.parent_version = session.parent_version;
         caller.lineage.root_secret = session.root_secret;

@@ -59,6 +59,12 @@ fn the_members_of_identity_records_never_change() {
         "issuedUnixMs": 2, "bucket": "b", "bucketId": "i", "bucketBirth": "s", "key": "k", "createdUnixMs": 3,
         "expiresUnixMs": 4, "sealedSecret": "s", "secretVersion": 1}"#,
     );
+    assert_survives::<Link>(
+        r#"{"account": "a", "owner": "o", "creator": "c", "accessKey": "k", "keyVersion": 1, "isOfSession": false,
+        "issuedUnixMs": null, "bucket": "suspended:content:b", "bucketId": "i", "bucketBirth": "s", "key": "k",
+        "createdUnixMs": 3, "expiresUnixMs": 4, "sealedSecret": "s", "secretVersion": 1,
+        "content": {"etag": "e-1", "modifiedUnixMs": 5}}"#,
+    );
     assert_survives::<Person>(
         r#"{"id": "i", "seenUnixMs": 1, "revokedUnixMs": 2, "keys": ["k"],
         "profile": {"provider": "p", "subject": "s", "audience": "a", "policies": ["p"], "groups": ["g"],

@@ -7,6 +7,8 @@
 //! - The names of one owner's links begin with the same digits, so these links are found without a scan of
 //!   all links.
 //! - A link never changes what it leads to, or when it expires.
+//! - Version 0.5.0 serves no link that is suspended or shares one content, even if it gets the record from
+//!   another site.
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
@@ -15,11 +17,13 @@ use crate::record::{AccessKey, AccountLimit, AccountUsage, Record, Records, deco
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ring::digest::{SHA256, digest};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The first format level with records of links.
 pub const LEVEL: u16 = 12;
+/// The first format level at which a new link to a file shares one content.
+pub const LEVEL_OF_CONTENT: u16 = 13;
 /// The prefix of the names of the records of links.
 pub const PREFIX: &str = "link/";
 /// The longest lifetime of a link that needs no `Allow` of `buckets:CreateLink`: seven days, as for a presigned
@@ -43,9 +47,15 @@ const OWNER_DIGITS: usize = 4;
 /// The number of hexadecimal digits of a secret: the owner's digits, followed by 128 random bits.
 const SECRET_DIGITS: usize = OWNER_DIGITS + 32;
 
+/// The stored bucket name of a suspended link begins with this mark. Version 0.5.0 ignores unknown fields, but
+/// finds no bucket with such a name.
+const SUSPENDED_MARK: &str = "suspended:";
+/// The stored bucket name of a link with a [`Link::content`] begins with this mark, after any [`SUSPENDED_MARK`].
+const CONTENT_MARK: &str = "content:";
+
 /// The stored record of a link.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
+#[serde(remote = "Self", rename_all = "camelCase", default)]
 pub struct Link {
     /// The account of the creator.
     pub account: String,
@@ -74,6 +84,52 @@ pub struct Link {
     pub sealed_secret: String,
     /// Always 1. Sites exchange a secret together with this field.
     pub secret_version: u64,
+    /// The only content that a file's link serves. Without it, the link serves whatever is stored under `key`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub content: Option<LinkContent>,
+    /// Whether a restore has brought the link back, and no administrator has resumed the link since.
+    #[serde(skip)]
+    pub is_suspended: bool,
+}
+
+impl Serialize for Link {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let suspended = if self.is_suspended { SUSPENDED_MARK } else { "" };
+        let content = if self.content.is_some() { CONTENT_MARK } else { "" };
+        let marked = Link { bucket: format!("{suspended}{content}{}", self.bucket), ..self.clone() };
+        Link::serialize(&marked, serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Link {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Link, D::Error> {
+        let mut link = Link::deserialize(deserializer)?;
+        if let Some(rest) = link.bucket.strip_prefix(SUSPENDED_MARK) {
+            (link.bucket, link.is_suspended) = (rest.to_owned(), true);
+        }
+        // If version 0.5.0 has rewritten the record without `content`, the mark stays, and the link has no bucket.
+        if let Some(rest) = link.bucket.strip_prefix(CONTENT_MARK).filter(|_| link.content.is_some()) {
+            link.bucket = rest.to_owned();
+        }
+        Ok(link)
+    }
+}
+
+/// Identifies the content that a file had when its link was created.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct LinkContent {
+    pub etag: String,
+    /// The object's modification time, if the ETag may come from a CRC, which other content can be made to match.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub modified_unix_ms: Option<u64>,
+}
+
+impl LinkContent {
+    /// Whether an object with this ETag and modification time has the content.
+    pub fn matches(&self, etag: &str, modified_unix_ms: u64) -> bool {
+        self.etag == etag && self.modified_unix_ms.is_none_or(|expected| expected == modified_unix_ms)
+    }
 }
 
 impl Record for Link {
@@ -260,6 +316,13 @@ impl Edit<'_> {
         }
     }
 
+    /// Ends the suspension of a link, and returns the link.
+    pub fn resume_link(&mut self, name: &str) -> Result<Link, IdentityError> {
+        let link = Link { is_suspended: false, ..self.get(name)? };
+        self.set(name, &link);
+        Ok(link)
+    }
+
     /// Removes a link, if it exists.
     pub fn remove_link(&mut self, name: &str) {
         self.remove::<Link>(name);
@@ -303,6 +366,15 @@ mod tests {
             }
         }
         Ok(name)
+    }
+
+    #[test]
+    fn a_link_that_has_lost_its_content_leads_into_no_bucket() {
+        let link = Link { bucket: "b".to_owned(), content: Some(LinkContent::default()), ..Link::default() };
+        let mut record = serde_json::to_value(&link).unwrap();
+        assert_eq!(serde_json::from_value::<Link>(record.clone()).unwrap(), link);
+        record.as_object_mut().unwrap().remove("content");
+        assert_eq!(serde_json::from_value::<Link>(record).unwrap().bucket, "content:b");
     }
 
     #[test]

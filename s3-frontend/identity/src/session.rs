@@ -47,6 +47,10 @@ pub struct Session {
     /// The session policies of this session's ancestor sessions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inherited: Vec<SessionPolicies>,
+    /// Whether the session creates and sees links as its long-lived access key does. The console asks for this
+    /// when it signs in. Sessions that this session starts do not inherit it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stands_for_key: bool,
 }
 
 /// Policies that restrict a session. At least one of the policies has to allow a request. Without any
@@ -134,6 +138,7 @@ impl Session {
             origin: None,
             policies,
             inherited: Vec::new(),
+            stands_for_key: false,
         }
     }
 }
@@ -281,6 +286,7 @@ mod tests {
             origin: None,
             policies: SessionPolicies::default(),
             inherited: Vec::new(),
+            stands_for_key: true,
         };
         let key = SessionKey::new(&[1; 32]).unwrap();
         let token = key.seal(&session, &[], [2; 12]);

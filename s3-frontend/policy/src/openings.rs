@@ -129,6 +129,7 @@ impl<'a> Survey<'a> {
         acls: Acls<'a>,
     ) -> Survey<'a> {
         let mut unknown = senders.unknown_keys(&request.principal);
+        unknown.retain(|name| !request.context.is_fixed(*name));
         if !matches!(acls, Acls::Disabled) {
             // An object can belong to another account than its bucket.
             unknown.extend([KeyName::AwsResourceAccount, KeyName::S3ResourceAccount]);

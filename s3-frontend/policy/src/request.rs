@@ -90,6 +90,12 @@ pub trait Context {
         false
     }
 
+    /// Whether the key has the context's value in all the requests about which [`openings`](crate::openings())
+    /// asks, although the senders of other requests can choose its value.
+    fn is_fixed(&self, _: KeyName) -> bool {
+        false
+    }
+
     /// Whether the existing object may have tags that the context does not know, as in a gateway bucket.
     fn hides_existing_tags(&self) -> bool {
         false

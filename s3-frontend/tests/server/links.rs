@@ -4,7 +4,7 @@ use crate::access::{identities, policy_of, put_policy, user, user_with};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{Fixture, with_options};
 use crate::logging::{logs, to_bucket};
-use crate::senders::{Keys, sign_in, with_providers};
+use crate::senders::{Keys, sign_in_with, with_providers};
 use crate::sites::world::World;
 use crate::sts::{allow, holder};
 use base64::Engine;
@@ -21,7 +21,7 @@ use std::time::Duration;
 const DAY_SECONDS: u64 = 86_400;
 
 /// Runs `test` with a client of root, who has stored some objects. Each object contains its own key.
-fn with_files<F: Future<Output = ()>>(options: Options, test: impl Fn(Fixture, Client) -> F) {
+pub fn with_files<F: Future<Output = ()>>(options: Options, test: impl Fn(Fixture, Client) -> F) {
     with_options(0, options, async |fixture| {
         let mut root = fixture.client().await;
         root.put("/bucket", "").await.expect(200);
@@ -36,24 +36,30 @@ fn new_link(key: &str, seconds: Option<u64>) -> String {
     json!({ "bucket": "bucket", "key": key, "expiresSeconds": seconds }).to_string()
 }
 
-async fn try_create(client: &mut Client, key: &str, seconds: Option<u64>) -> Reply {
+pub async fn try_create(client: &mut Client, key: &str, seconds: Option<u64>) -> Reply {
     client.post(LINKS_PATH, new_link(key, seconds)).await
 }
 
-async fn create(client: &mut Client, key: &str, seconds: Option<u64>) -> LinkInfo {
+pub async fn create(client: &mut Client, key: &str, seconds: Option<u64>) -> LinkInfo {
     serde_json::from_slice(&try_create(client, key, seconds).await.expect(200).body).unwrap()
 }
 
-async fn list(client: &mut Client, query: &str) -> Vec<LinkInfo> {
+/// Creates a link that serves whatever is stored under `key`.
+pub async fn create_following(client: &mut Client, key: &str) -> LinkInfo {
+    let new = json!({ "bucket": "bucket", "key": key, "follows": true }).to_string();
+    serde_json::from_slice(&client.post(LINKS_PATH, new).await.expect(200).body).unwrap()
+}
+
+pub async fn list(client: &mut Client, query: &str) -> Vec<LinkInfo> {
     let reply = client.get(&format!("{LINKS_PATH}{query}")).await.expect(200);
     serde_json::from_slice::<Links>(&reply.body).unwrap().links
 }
 
-async fn revoke(client: &mut Client, link: &LinkInfo) -> Reply {
+pub async fn revoke(client: &mut Client, link: &LinkInfo) -> Reply {
     client.delete(&format!("{LINKS_PATH}?name={}", link.name)).await
 }
 
-fn path(link: &LinkInfo) -> &str {
+pub fn path(link: &LinkInfo) -> &str {
     link.path.as_deref().unwrap()
 }
 
@@ -62,19 +68,19 @@ fn lifetime_seconds(link: &LinkInfo) -> Option<u64> {
 }
 
 /// Sends an unsigned request. Each of the `headers` ends with a line break.
-async fn send(fixture: &Fixture, method: &str, target: &str, headers: &str) -> Reply {
+pub async fn send(fixture: &Fixture, method: &str, target: &str, headers: &str) -> Reply {
     let mut client = fixture.client().await;
     client.write(format!("{method} {target} HTTP/1.1\r\nHost: h\r\n{headers}\r\n")).await;
     client.reply(method).await
 }
 
 /// Follows a link. `more` is appended to the link's path.
-async fn visit(fixture: &Fixture, link: &LinkInfo, more: &str) -> Reply {
+pub async fn visit(fixture: &Fixture, link: &LinkInfo, more: &str) -> Reply {
     send(fixture, "GET", &format!("{}{more}", path(link)), "").await
 }
 
 /// Checks that a link gets the same response as a link that never existed.
-async fn expect_ended(fixture: &Fixture, link: &LinkInfo) {
+pub async fn expect_ended(fixture: &Fixture, link: &LinkInfo) {
     let comparable = |mut reply: Reply| {
         reply.headers.retain(|(name, _)| !["date", "x-amz-request-id"].contains(&&*name.to_lowercase()));
         reply
@@ -83,14 +89,14 @@ async fn expect_ended(fixture: &Fixture, link: &LinkInfo) {
     assert_eq!(comparable(visit(fixture, link, "").await), comparable(wrong));
 }
 
-fn statement(effect: &str, action: &str, resource: &str) -> Value {
+pub fn statement(effect: &str, action: &str, resource: &str) -> Value {
     json!({ "Effect": effect, "Action": action, "Resource": format!("arn:aws:s3:::{resource}") })
 }
 
 #[test]
-fn a_link_serves_the_current_object_and_nothing_else() {
+fn a_following_link_serves_the_current_object_and_nothing_else() {
     with_files(Options::default(), |fixture, mut root| async move {
-        let link = create(&mut root, "docs/a.txt", None).await;
+        let link = create_following(&mut root, "docs/a.txt").await;
         assert!(path(&link).ends_with("/a.txt"));
         assert_eq!(visit(&fixture, &link, "").await.expect(200).text(), "docs/a.txt");
         let page = Request::new("PUT", "/bucket/docs/a.txt")
@@ -244,11 +250,27 @@ fn a_link_ends_with_its_revocation_expiry_creator_or_bucket() {
 }
 
 #[test]
-fn only_an_unrestricted_session_creates_links_that_outlive_it() {
+fn only_a_session_that_stands_for_its_key_creates_links_that_outlive_it() {
     with_files(Options::default(), |fixture, mut root| async move {
         let mut alice = user(&fixture, "alice", &["readonly"]).await;
-        let mut console = holder(&fixture, alice.query("sts", "GetSessionToken", &[]).await).await;
+        let asked = [("LastingLinks", "true")];
+        let mut console = holder(&fixture, alice.query("sts", "GetSessionToken", &asked).await).await;
         let lasting = create(&mut console, "top.txt", Some(7 * DAY_SECONDS)).await;
+        assert_eq!(list(&mut console, "").await[0].path, lasting.path);
+        for reply in [
+            alice.query("sts", "GetSessionToken", &[]).await,
+            alice.query("sts", "AssumeRole", &asked).await,
+            console.query("sts", "AssumeRole", &asked).await,
+        ] {
+            let mut job = holder(&fixture, reply).await;
+            try_create(&mut job, "top.txt", Some(7 * DAY_SECONDS)).await.expect(403);
+            let own = create(&mut job, "top.txt", None).await;
+            assert!(own.is_of_session && own.access_key.as_deref() == Some("alice"));
+            let listed = list(&mut job, "").await;
+            assert_eq!(listed.len(), 2);
+            assert!(listed.iter().all(|link| link.path.is_some() == (link.name == own.name)));
+            revoke(&mut job, &own).await.expect(204);
+        }
         console.post(SIGN_OUT_PATH, "").await.expect(204);
         visit(&fixture, &lasting, "").await.expect(200);
 
@@ -270,7 +292,7 @@ fn only_an_unrestricted_session_creates_links_that_outlive_it() {
         revoke(&mut bob, &lasting).await.expect(404);
         let has_path =
             |links: Vec<LinkInfo>| links.iter().map(|link| link.path.is_some()).collect::<Vec<_>>();
-        assert_eq!(has_path(list(&mut alice, "").await), [true, true]);
+        assert!(list(&mut alice, "").await.iter().all(|link| link.path.is_some() != link.is_of_session));
         assert_eq!(has_path(list(&mut root, "?all=true").await), [false, false]);
 
         limited.post(SIGN_OUT_PATH, "").await.expect(204);
@@ -287,13 +309,26 @@ fn the_links_of_a_person_from_an_identity_provider_follow_a_lasting_key() {
         root.put("/linked", "").await.expect(200);
         root.put("/linked/file", "content").await.expect(200);
         put_policy(&fixture, "probe", [statement("Allow", "s3:GetObject", "linked/*")]).await;
-        let keys = Keys::of_reply(sign_in(&fixture, "WebIdentity", "staff", None).await);
-        let mut anna = keys.client(&fixture).await;
-        let new = json!({ "bucket": "linked", "key": "file" }).to_string();
-        let link: LinkInfo =
-            serde_json::from_slice(&anna.post(LINKS_PATH, new).await.expect(200).body).unwrap();
-        assert_eq!(lifetime_seconds(&link), Some(7 * DAY_SECONDS));
-        assert_eq!(visit(&fixture, &link, "").await.expect(200).text(), "content");
+        let session = async |action, more| {
+            Keys::of_reply(sign_in_with(&fixture, action, "staff", more).await).client(&fixture).await
+        };
+        let create = async |client: &mut Client| -> LinkInfo {
+            let new = json!({ "bucket": "linked", "key": "file" }).to_string();
+            serde_json::from_slice(&client.post(LINKS_PATH, new).await.expect(200).body).unwrap()
+        };
+        let mut links = Vec::new();
+        for action in ["WebIdentity", "LDAPIdentity"] {
+            let link = create(&mut session(action, "&LastingLinks=true").await).await;
+            assert_eq!(lifetime_seconds(&link), Some(7 * DAY_SECONDS));
+            assert_eq!(visit(&fixture, &link, "").await.expect(200).text(), "content");
+            // The next sign-in at the console gets the URL again, and any other session does not.
+            assert_eq!(list(&mut session(action, "&LastingLinks=true").await, "").await[0].path, link.path);
+            let mut job = session(action, "").await;
+            assert_eq!(list(&mut job, "").await[0].path, None);
+            assert!(create(&mut job).await.is_of_session);
+            links.push(link);
+        }
+        let link = links.remove(0);
         root.post(SSO_KEYS_PATH, json!({ "revoke": { "person": "id.example.com/anna" } }).to_string())
             .await
             .expect(200);
@@ -442,7 +477,7 @@ fn an_object_with_the_key_of_its_writer_is_neither_linked_nor_served() {
     with_files(
         Options { accepts_sse_c_over_http: true, ..Options::default() },
         |fixture, mut root| async move {
-            let link = create(&mut root, "top.txt", None).await;
+            let link = create_following(&mut root, "top.txt").await;
             let key = [7_u8; 32];
             let mut put = Request::new("PUT", "/bucket/top.txt").body("hidden");
             let mut headers = String::new();
@@ -465,7 +500,7 @@ fn an_object_with_the_key_of_its_writer_is_neither_linked_nor_served() {
 }
 
 /// Adds Alice and an object at site 0, and returns her link to that object.
-fn link_at_first_site(world: &World) -> LinkInfo {
+pub fn link_at_first_site(world: &World) -> LinkInfo {
     let alice =
         json!({ "addUser": { "name": "alice", "secretKey": "secret-of-alice", "policies": ["readonly"] } });
     world.identities(0, &alice).expect(200);
@@ -475,7 +510,7 @@ fn link_at_first_site(world: &World) -> LinkInfo {
     serde_json::from_slice(&world.send_as(0, ("alice", "secret-of-alice"), request).expect(200).body).unwrap()
 }
 
-fn status_at(world: &World, site: usize, link: &LinkInfo) -> u16 {
+pub fn status_at(world: &World, site: usize, link: &LinkInfo) -> u16 {
     world.simulation.node("client").run(0, |_| async { visit(&world.fixtures[site], link, "").await.status })
 }
 

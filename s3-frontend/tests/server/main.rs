@@ -30,6 +30,7 @@ mod iam;
 mod identity_turns;
 mod if_absent;
 mod limits;
+mod link_states;
 mod links;
 mod listings;
 mod live_requests;

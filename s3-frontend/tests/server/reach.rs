@@ -313,6 +313,7 @@ fn a_link_reveals_nothing_to_others_and_nothing_of_the_policies_of_another_accou
 #[test]
 fn pages_leave_no_link_out() {
     with_bucket(|_, mut root| async move {
+        root.put("/bucket/docs/a", "a").await.expect(200);
         let mut names = Vec::new();
         for _ in 0..260 {
             names.push(link(&mut root, "docs/", 0).await.name);

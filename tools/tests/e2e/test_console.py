@@ -256,6 +256,7 @@ def test_from_the_first_bucket_to_a_shared_link(page, server, s3, bucket_name, t
     assert s3.get_object(Bucket=bucket_name, Key=note.name)["Body"].read().decode() == TEXT
 
     details.get_by_role("button", name="Share").click()
+    page.get_by_label("Also share later content").check()
     page.get_by_role("button", name="Create link").click()
     url = page.get_by_role("textbox", name="Link", exact=True).input_value()
     with urllib.request.urlopen(url, timeout=10) as answer:

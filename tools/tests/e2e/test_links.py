@@ -12,10 +12,7 @@ from playwright.sync_api import expect
 
 import test_console
 from server_command import Server
-from test_backup import ask, back_up, new_node, variables
-from test_bucketsctl import ctl
 from test_console import go, sign_in
-from test_replication_targets import new_keys
 
 browser = test_console.browser
 page = test_console.page
@@ -43,6 +40,20 @@ def test_a_folder_is_linked_listed_and_revoked(server, s3, bucket):
         read(url)
 
 
+def test_the_list_says_which_links_no_longer_serve_their_file(server, s3, bucket):
+    s3.put_object(Bucket=bucket, Key="scan", Body=b"menu")
+    fixed, following = (server.control("link", "create", f"{bucket}/scan", *flags, check=True) for flags in ([], ["--follow"]))
+    assert "other content" in fixed.stderr and "content" not in following.stderr
+    assert read(fixed.stdout) == b"menu"
+    s3.put_object(Bucket=bucket, Key="scan", Body=b"payslip")
+    assert read(following.stdout) == b"payslip"
+    with pytest.raises(urllib.error.HTTPError, match="404"):
+        read(fixed.stdout)
+    _, first, second = server.control("link", "list", bucket, "--key", server.access_key, check=True).stdout.splitlines()
+    assert "content changed" in first and "works" in second
+    assert "no links" in server.control("link", "list", "--key", "another-key", check=True).stdout
+
+
 def test_a_linked_page_runs_no_scripts_and_the_console_revokes_its_link(page, server, s3, bucket):
     script = "<p>untouched</p><script>document.body.textContent = 'touched'</script>"
     s3.put_object(Bucket=bucket, Key="page.html", Body=script.encode(), ContentType="text/html")
@@ -65,6 +76,7 @@ def test_a_linked_page_runs_no_scripts_and_the_console_revokes_its_link(page, se
 
     page.get_by_role("dialog").get_by_role("link", name="Links").click()
     row = page.get_by_role("row").filter(has_text=bucket)
+    expect(row).to_contain_text("Works")
     row.get_by_role("button", name="Revoke").click()
     page.get_by_role("dialog").get_by_role("button", name="Revoke").click()
     expect(row).to_have_count(0)
@@ -111,32 +123,3 @@ def test_links_of_the_server_command_work_in_other_pages_and_on_a_phone(browser)
         visitor.get_by_role("link", name="Next page").click()
         expect(visitor.get_by_role("listitem")).to_have_count(1)
         expect(visitor.get_by_role("listitem")).to_contain_text("200w")
-
-
-@pytest.mark.long
-def test_a_restore_brings_back_only_the_links_that_worked(tmp_path):
-    with new_node() as old, new_node() as new:
-        s3 = old.start().client()
-        keys = variables(*new_keys(old, "shop"))
-        paths = {}
-        for name in ("kept", "replaced"):
-            s3.create_bucket(Bucket=name)
-            s3.put_object(Bucket=name, Key="file", Body=b"old")
-            created = ctl("link", "create", f"{name}/file", "--json", "--endpoint", old.endpoint, environment=keys)
-            paths[name] = json.loads(created.stdout)["path"]
-        s3.delete_object(Bucket="replaced", Key="file")
-        s3.delete_bucket(Bucket="replaced")
-        s3.create_bucket(Bucket="replaced")
-        restore = back_up(old, tmp_path)
-
-        ask(new.start(), *restore)
-        for name in paths:
-            new.client().put_object(Bucket=name, Key="file", Body=b"new")
-        assert read(new.endpoint + paths["kept"]) == b"new"
-        with pytest.raises(urllib.error.HTTPError, match="404"):
-            read(new.endpoint + paths["replaced"])
-
-        # The deployment that made the backup is in use, and does not get a revoked link back.
-        old.control("link", "revoke", paths["kept"], check=True)
-        old.control(*restore, "--force")
-        assert [link["bucket"] for link in ask(old, "link", "list", "--all")] == ["replaced"]

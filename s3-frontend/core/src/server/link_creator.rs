@@ -21,36 +21,57 @@ pub(super) fn find(shared: &Shared, name: &str, unix_ms: u64) -> S3Result<Rc<Cal
     })
 }
 
-/// Builds the caller of the link `name`. Fails if the link has expired, or has lost its creator or its bucket.
+/// Builds the caller of the link `name`. Fails if the link is suspended or has expired, or has lost its creator or
+/// its bucket.
 pub fn load(shared: &Shared, name: &str, link: &Link, unix_ms: u64) -> S3Result<Caller> {
-    // A change that this site has refused from another site may be the link's revocation.
-    let is_denied = shared.access.callers.records().contains_key(&denial_record(&record_name(name)));
-    if is_denied || link.is_expired(unix_ms) {
-        return Err(Code::AccessDenied.into());
+    // The visitor learns only whether another attempt may help.
+    let caller = examine(shared, name, link, unix_ms).map_err(|error| error.code)?;
+    caller.ok().filter(|_| !link.is_suspended).ok_or_else(|| Code::AccessDenied.into())
+}
+
+/// Builds the caller of the link `name`, even if the link is suspended, or says why the link has ended. The outer
+/// error means that this cannot be found out now.
+pub fn examine(
+    shared: &Shared,
+    name: &str,
+    link: &Link,
+    unix_ms: u64,
+) -> S3Result<Result<Caller, &'static str>> {
+    const OTHER_ROOT_KEYS: &str = "it was made with other root keys";
+    if link.is_expired(unix_ms) {
+        return Ok(Err("it has expired"));
     }
-    let bucket = bucket_of(shared, link).ok_or(Code::AccessDenied)?;
-    let secrets = link.secrets(name, |name, sealed| shared.store.decrypt_secret(name, sealed));
-    let secrets = secrets.ok_or(Code::AccessDenied)?;
+    // A change that this site has refused from another site may be the link's revocation.
+    if shared.access.callers.records().contains_key(&denial_record(&record_name(name))) {
+        return Ok(Err("this site has refused another site's change of it"));
+    }
+    let Some(bucket) = bucket_of(shared, link) else { return Ok(Err("its bucket is gone")) };
+    let Some(secrets) = link.secrets(name, |name, sealed| shared.store.decrypt_secret(name, sealed)) else {
+        return Ok(Err("its secret cannot be decrypted"));
+    };
     let token = link.is_of_session.then_some(secrets.proof.as_str());
-    let (creator, _) = shared.access.callers.find(&link.access_key, token, unix_ms).map_err(|error| {
-        // The visitor learns only whether another attempt may help.
-        if error.code.status() >= 500 { error.code } else { Code::AccessDenied }
-    })?;
+    let is_of_root_key = !link.is_of_session && !secrets.proof.is_empty();
+    let creator = match shared.access.callers.find(&link.access_key, token, unix_ms) {
+        Ok((creator, _)) => creator,
+        Err(error) if error.code.status() >= 500 => return Err(error),
+        Err(_) if is_of_root_key => return Ok(Err(OTHER_ROOT_KEYS)),
+        Err(_) if link.is_of_session => return Ok(Err("its session has ended, or is one of another site")),
+        Err(_) => return Ok(Err("its access key or user is disabled or gone")),
+    };
     let has_same_secret_key = creator.key_version() == link.key_version
         && (link.is_of_session || creator.root_proof() == secrets.proof);
-    if !has_same_secret_key || shared.options.minio.check_root_access(&creator).is_err() {
-        return Err(Code::AccessDenied.into());
+    if !has_same_secret_key {
+        return Ok(Err(if is_of_root_key {
+            OTHER_ROOT_KEYS
+        } else {
+            "its access key has another secret key"
+        }));
     }
-    let scope = LinkScope {
-        name: name.to_owned(),
-        secret_hash: hash_of(&secrets.secret),
-        bucket: link.bucket.clone(),
-        bucket_id: *bucket.id.as_bytes(),
-        key: link.key.clone(),
-        created_unix_ms: link.created_unix_ms,
-        needs_grant: link.needs_grant(),
-    };
-    Ok(creator.confined_to(link, scope))
+    if shared.options.minio.check_root_access(&creator).is_err() {
+        return Ok(Err("the root user is disabled"));
+    }
+    let scope = LinkScope::new(name, hash_of(&secrets.secret), link, *bucket.id.as_bytes());
+    Ok(Ok(creator.confined_to(link, scope)))
 }
 
 /// Returns the bucket for which `link` was created, or that bucket's copy at this site. A later bucket with the

@@ -1,7 +1,7 @@
 //! The caller of a request that comes through a lasting link: the link's creator, confined to the link.
 
 use super::Caller;
-use crate::link::{Link, is_folder};
+use crate::link::{Link, LinkContent, is_folder};
 use crate::session::SessionOf;
 
 /// The only object or folder that a caller may read.
@@ -18,9 +18,25 @@ pub struct LinkScope {
     pub created_unix_ms: u64,
     /// See [`Link::needs_grant`].
     pub needs_grant: bool,
+    /// See [`Link::content`].
+    pub content: Option<LinkContent>,
 }
 
 impl LinkScope {
+    /// Returns the scope of the link `name`, whose bucket has the id `bucket_id` at this site.
+    pub fn new(name: &str, secret_hash: [u8; 32], link: &Link, bucket_id: [u8; 16]) -> LinkScope {
+        LinkScope {
+            name: name.to_owned(),
+            secret_hash,
+            bucket: link.bucket.clone(),
+            bucket_id,
+            key: link.key.clone(),
+            created_unix_ms: link.created_unix_ms,
+            needs_grant: link.needs_grant(),
+            content: link.content.clone(),
+        }
+    }
+
     pub fn is_folder(&self) -> bool {
         is_folder(&self.key)
     }
@@ -58,12 +74,10 @@ impl Caller {
         format!("{}/{id}", self.identity.account)
     }
 
-    /// Returns the caller's long-lived access key, or the key that started the caller's session. Returns `None`
-    /// for a session that has a role or a policy, because such a session is meant to end on time.
+    /// Returns the caller's long-lived access key, or the key for which the caller's session
+    /// [stands](Caller::stands_for_key). Returns `None` for other sessions, because they are meant to end on time.
     pub fn lasting_key(&self) -> Option<&str> {
-        let is_of_user = matches!(self.lineage.of, SessionOf::User { .. } | SessionOf::Root {});
-        let is_like_key = self.issued_unix_ms.is_none() || (is_of_user && self.lineage.policies.is_empty());
-        if is_like_key { self.lineage.parent_key.as_deref() } else { None }
+        self.lineage.parent_key.as_deref().filter(|_| self.issued_unix_ms.is_none() || self.stands_for_key)
     }
 
     /// Returns the `secret_version` of the caller's long-lived access key, or 0 if that key has no record.
@@ -77,16 +91,25 @@ impl Caller {
         self.lineage.root_secret.map(|fingerprint| fingerprint.to_string()).unwrap_or_default()
     }
 
-    /// Whether the caller may see the secret of `link`, and revoke the link, without a permission. Credentials
-    /// with a policy, a role or an expiry date own only the links that they have created themselves, because
-    /// the other links of the same user could reach further or last longer.
-    pub fn owns_link(&self, link: &Link) -> bool {
-        let is_creator =
-            link.access_key == self.access_key || self.lasting_key() == Some(link.access_key.as_str());
-        let is_sign_in = matches!(self.lineage.of, SessionOf::Federated { .. });
-        let is_unrestricted = !self.is_limited()
-            && self.key_expires_unix_ms.is_none()
-            && (is_sign_in || self.lasting_key().is_some());
-        (is_creator || is_unrestricted) && link.owner == self.link_owner()
+    /// Whether `link` is served with the caller's own credentials, so that the caller may learn its secret.
+    pub fn has_made_link(&self, link: &Link) -> bool {
+        // The kinds are compared too, because a user can create a key with the name of a session's key.
+        let is_same_key = if link.is_of_session {
+            self.issued_unix_ms.is_some() && link.access_key == self.access_key
+        } else {
+            self.lasting_key() == Some(link.access_key.as_str())
+        };
+        is_same_key && link.key_version == self.key_version() && link.owner == self.link_owner()
+    }
+
+    /// Whether the caller may list and revoke `link` without a permission. Credentials with a policy or a role
+    /// manage only the links that they have made, because other links name objects that they may not know.
+    pub fn manages_link(&self, link: &Link) -> bool {
+        let is_whole_user = !self.is_limited()
+            && matches!(
+                self.lineage.of,
+                SessionOf::Root {} | SessionOf::User { .. } | SessionOf::Federated { .. }
+            );
+        self.has_made_link(link) || (is_whole_user && link.owner == self.link_owner())
     }
 }

@@ -25,11 +25,12 @@ type Handler<'a> = LocalBoxFuture<'a, AdminResult<Option<Vec<u8>>>>;
 
 /// Request paths that are refused until the node has loaded the identity records, because the node would
 /// otherwise report that there are no records.
-const PATHS_OF_RECORDS: [&str; 9] = [
+const PATHS_OF_RECORDS: [&str; 10] = [
     api::PUBLIC_ACCESS_PATH,
     api::BUCKET_ACCESS_PATH,
     api::IDENTITIES_PATH,
     api::LINKS_PATH,
+    api::RESUME_LINK_PATH,
     api::USERS_PATH,
     api::SSO_KEYS_PATH,
     api::SITES_PATH,
@@ -97,6 +98,7 @@ fn route<'a>(
         (Get, api::LINKS_PATH) => json(links::list(call)),
         (Post, api::LINKS_PATH) => json(links::creation::create(call, body)),
         (Delete, api::LINKS_PATH) => empty(links::revoke(call)),
+        (Post, api::RESUME_LINK_PATH) => json(links::resume(call)),
 
         (Get, api::BUCKETS_PATH) => json(buckets::list(call)),
         (Post, api::BUCKETS_PATH) => empty(buckets::set_quota(call, body)),
@@ -224,6 +226,7 @@ fn refuse_unknown_parameters(call: &Call<'_>, path: &str) -> S3Result<()> {
         api::PROFILE_PATH => &[api::NODE_PARAMETER, api::SECONDS_PARAMETER],
         api::TOPOLOGY_PATH => &[api::DRY_RUN_PARAMETER],
         api::LINKS_PATH if call.head.method() == Delete => &["name"],
+        api::RESUME_LINK_PATH => &["name"],
         api::USERS_PATH if call.head.method() == Delete => &[api::ACCESS_KEY_PARAMETER],
         _ => &[],
     };
@@ -256,6 +259,7 @@ fn refuse_unused_body(call: &Call<'_>, path: &str) -> S3Result<()> {
             | api::REPLACE_SECRET_PATH
             | api::REPLACE_DEPLOYMENT_KEY_PATH
             | api::SET_ASIDE_DEPLOYMENT_KEY_PATH
+            | api::RESUME_LINK_PATH
             | api::SIGN_OUT_PATH
             | api::STORED_MASTER_KEYS_PATH
     );

@@ -181,11 +181,12 @@ impl<'a> Channel<'a> {
     pub(super) async fn greet(&self) -> Result<Mark, Failure> {
         let own = greeting::compose(self.shared, self.site).await?;
         let last = *own.marks.last().ok_or("this site has left the others")?;
+        let level = own.level;
         let message = Message::Greet(own);
         let answer =
             self.shared.env.timeout(TIMEOUT, self.post(&message, None, None, Throttle::default())).await;
         greeting::note_answer(self.shared, self.site, last, answer.ok_or("it does not answer")??).await?;
-        SiteState::from_shared(self.shared).greeted.borrow_mut().insert(self.site, last);
+        SiteState::from_shared(self.shared).greeted.borrow_mut().insert(self.site, (last, level));
         Ok(last)
     }
 
@@ -197,7 +198,12 @@ impl<'a> Channel<'a> {
         }
         let greeted = SiteState::from_shared(self.shared).greeted.borrow().get(&self.site).copied();
         let sender = match greeted {
-            Some(mark) if history_record::read(self.shared).marks.last() == Some(&mark) => mark,
+            Some((mark, level))
+                if history_record::read(self.shared).marks.last() == Some(&mark)
+                    && level == self.shared.store.topology().level =>
+            {
+                mark
+            }
             _ => Box::pin(self.greet()).await?,
         };
         let history = history_record::read(self.shared);

@@ -30,7 +30,7 @@ fn the_members_of_the_records_of_a_site_never_change() {
         r#"{"group": "g", "marks": [{"number": 1, "process": 2, "unixMs": 3}], "confirmed": 1, "doubtsTiers": true,
         "namedObjects": ["o"], "peers": {"2": {
         "theirs": {"marks": [], "verdict": "catchingUp", "restores": 4, "lacksSinceUnixMs": 5,
-        "isComparisonWanted": true, "hasSettings": true},
+        "isComparisonWanted": true, "hasSettings": true, "level": 13},
         "ours": {"verdict": "tooOld", "answered": 6, "doubtedSinceUnixMs": 7, "hasSettings": true,
         "unknownSites": ["c"]}}}}"#,
     );

@@ -49,7 +49,7 @@ pub(super) enum Verdict {
 #[serde(rename_all = "camelCase", default)]
 pub(super) struct Greeting {
     pub(super) marks: Vec<Mark>,
-    /// The sender's format level, which version 0.4.0 reads.
+    /// The sender's format level.
     pub(super) level: u16,
     /// An age in milliseconds: the sender has all of the receiver's changes that are older than this.
     pub(super) lacks_ms: u64,
@@ -76,6 +76,9 @@ pub(super) struct Theirs {
     pub(super) is_comparison_wanted: bool,
     /// The value of [`Ours::has_settings`] that the other site last reported.
     pub(super) has_settings: bool,
+    /// The format level that the other site last reported.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) level: Option<u16>,
 }
 
 /// Another site's assessment of this site's history.
@@ -143,6 +146,7 @@ impl Theirs {
         }
         self.marks = last_of(&greeting.marks, PEER_MARKS_MAX);
         self.has_settings = greeting.has_settings;
+        self.level = Some(greeting.level);
     }
 }
 

@@ -63,6 +63,13 @@ pub(super) fn start(shared: &Shared) -> Option<u64> {
     remembered.get().map(|mark| mark.number)
 }
 
+/// Returns the lowest format level of this deployment and its other sites. A site that has not reported its level
+/// counts as 0.
+pub(crate) fn lowest_level(shared: &Shared) -> u16 {
+    let others = read(shared).peers.values().map(|peer| peer.theirs.level.unwrap_or(0)).min();
+    shared.store.topology().level.min(others.unwrap_or(u16::MAX))
+}
+
 /// Whether it is confirmed that this process is not working on an outdated state from a backup.
 pub(super) fn is_confirmed(shared: &Shared) -> bool {
     let history = read(shared);

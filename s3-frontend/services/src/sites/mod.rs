@@ -52,6 +52,7 @@ pub(crate) use bucket_removal::check_removal;
 pub(crate) use buckets::settings as bucket_settings;
 pub(crate) use deliver::deliver;
 pub(crate) use fetch::fetch;
+pub(crate) use history_record::lowest_level;
 pub(crate) use join::{change, check_ways_back};
 pub(crate) use lww_map::count_items;
 pub(crate) use restore::report::awaits_confirmation;

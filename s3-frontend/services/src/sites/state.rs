@@ -39,8 +39,9 @@ pub(crate) struct SiteState {
     pub(super) changing_history: FairLock,
     /// This process's first history mark, as remembered by [`super::history_record::start`].
     pub(super) first_mark: Cell<Option<Mark>>,
-    /// The latest local history mark that each other site is known to have recorded, keyed by site number.
-    pub(super) greeted: RefCell<HashMap<u8, Mark>>,
+    /// The latest local history mark that each other site is known to have recorded, with the format level
+    /// that this site had then, keyed by site number.
+    pub(super) greeted: RefCell<HashMap<u8, (Mark, u16)>>,
     /// Whether all identity records are known to be consistent with each other.
     pub(super) is_mended: Cell<bool>,
     /// Messages for the operator about the identities that refer to removed identities, preceded by the time

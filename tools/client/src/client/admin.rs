@@ -27,7 +27,7 @@ use buckets_admin_api::{
 use buckets_admin_api::{AccessReport, BUCKET_ACCESS_PATH, FROM_PARAMETER, PUBLIC_ACCESS_PATH};
 use buckets_admin_api::{CreatedKey, SECRET_KEY_PATH, SecretKeyChange};
 use buckets_admin_api::{FOLDER_USAGE_PATH, FolderUsage, FolderUsageRequest};
-use buckets_admin_api::{LINKS_PATH, LinkInfo, Links, NewLink};
+use buckets_admin_api::{LINKS_PATH, LinkInfo, Links, NewLink, RESUME_LINK_PATH};
 use buckets_admin_api::{
     NOTIFICATION_TARGETS_PATH, NotificationTargetChange, NotificationTargetInfo, ReleaseEvents,
     SET_ASIDE_EVENTS_PATH,
@@ -281,18 +281,34 @@ impl AdminClient {
         self.ask("POST", LINKS_PATH, &[], &to_json(new))
     }
 
-    /// The sender's links or, with `wants_all`, all links that the sender administers.
-    pub fn links(&self, bucket: Option<&str>, wants_all: bool) -> Result<Vec<LinkInfo>, AdminClientError> {
+    /// The sender's links or, with `wants_all`, all links that the sender administers. With `access_key`, only the
+    /// links of that key.
+    pub fn links(
+        &self,
+        bucket: Option<&str>,
+        access_key: Option<&str>,
+        wants_all: bool,
+    ) -> Result<Vec<LinkInfo>, AdminClientError> {
         let all = if wants_all { "true" } else { "false" };
         let mut links = Vec::new();
         let mut after = String::new();
         loop {
-            let query = [("after", after.as_str()), ("all", all), ("bucket", bucket.unwrap_or_default())];
+            let query = [
+                ("after", after.as_str()),
+                ("all", all),
+                ("bucket", bucket.unwrap_or_default()),
+                ("accessKey", access_key.unwrap_or_default()),
+            ];
             let page: Links = self.ask("GET", LINKS_PATH, &query, b"")?;
             links.extend(page.links);
             let Some(next) = page.next else { return Ok(links) };
             after = next;
         }
+    }
+
+    /// Ends the suspension of the link with this name.
+    pub fn resume_link(&self, name: &str) -> Result<LinkInfo, AdminClientError> {
+        self.ask("POST", RESUME_LINK_PATH, &[("name", name)], b"")
     }
 
     /// Revokes the link with this name.

@@ -260,7 +260,8 @@ export function changeSecretKey(accessKey: string, secretKey?: string, signer?: 
 
 export const createLink = (link: NewLink) => call<LinkInfo>("links", { method: "POST", body: JSON.stringify(link) });
 export const revokeLink = (name: string) => call<void>("links", { method: "DELETE", query: { name } });
-/** Only the owner of a link gets its URL. */
+export const resumeLink = (name: string) => call<LinkInfo>("links/resume", { method: "POST", query: { name } });
+/** Only the access key that made a link gets its URL. */
 export const urlOfLink = (link: LinkInfo) => (link.path ? endpointUrl() + link.path : undefined);
 
 /** The newest first. `wantsAll` adds the links of the users whom this user administers. */

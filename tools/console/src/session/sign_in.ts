@@ -10,6 +10,8 @@ import { type Session, startSession } from "./session";
 
 /** The longest that the server allows for every way to sign in. */
 const SESSION_SECONDS = 12 * 3600;
+/** The links that are made in the console belong to an access key, and outlive the session. */
+const SESSION_PARAMETERS = { DurationSeconds: `${SESSION_SECONDS}`, LastingLinks: "true" };
 /** Servers accept smaller differences. */
 const CLOCK_ERROR_MS = 60_000;
 
@@ -31,7 +33,7 @@ export function signInWithKeys(accessKey: string, typed: string): Promise<void> 
 async function startWithKeys(accessKey: string, secretKey: string): Promise<void> {
   const own: Signer = { credentials: { accessKey, secretKey }, region: "us-east-1", clockOffsetMs: 0 };
   // Both sides compute the secret key of the session, so that nobody can read it where the connection is not encrypted.
-  const parameters = { DurationSeconds: `${SESSION_SECONDS}`, SecretAccessKey: "derived" };
+  const parameters = { ...SESSION_PARAMETERS, SecretAccessKey: "derived" };
   const { answer, signer } = await adaptClock(own, signer => callSts(signer, "GetSessionToken", parameters));
   const found = parseXml(answer).getElementsByTagName("Credentials")[0];
   const credentials = credentialsOf(found, sessionKey => derivedSecret(secretKey, sessionKey));
@@ -129,7 +131,7 @@ function base64Url(bytes: Uint8Array): string {
 
 /** Asks STS without a signature: what is given says who somebody is. */
 async function startWithIdentity(action: string, given: Record<string, string>) {
-  const parameters = { Action: action, Version: "2011-06-15", DurationSeconds: `${SESSION_SECONDS}`, ...given };
+  const parameters = { Action: action, Version: "2011-06-15", ...SESSION_PARAMETERS, ...given };
   const response = await fetch(prefixed("/"), {
     method: "POST",
     body: new URLSearchParams(parameters),

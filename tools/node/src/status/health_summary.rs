@@ -27,6 +27,7 @@ const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "a backup of several nodes can miss objects that are renamed while it runs"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
     (12, "a start applies a change to a declared part only if it is a policy or membership that allows less"),
+    (13, "a new link to a file also serves later content with the file's name"),
 ];
 
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in

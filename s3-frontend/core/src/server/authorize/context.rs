@@ -413,6 +413,23 @@ impl Context for RequestKeys<'_> {
         }
     }
 
+    fn is_fixed(&self, name: KeyName) -> bool {
+        // The visitor of a link chooses only the connection, two headers, and a place below the linked folder.
+        self.call.signature.is_some_and(|signature| signature.scheme == SignatureScheme::Link)
+            && match name {
+                KeyName::AwsSourceIp
+                | KeyName::AwsSecureTransport
+                | KeyName::S3TlsVersion
+                | KeyName::AwsReferer
+                | KeyName::AwsUserAgent
+                | KeyName::S3Prefix
+                | KeyName::S3Delimiter
+                | KeyName::S3MaxKeys => false,
+                KeyName::S3ExistingObjectTag => self.call.found.is_some(),
+                _ => true,
+            }
+    }
+
     fn hides_existing_tags(&self) -> bool {
         self.hides_existing_tags
     }

@@ -5,13 +5,14 @@
 //!   the link leads.
 //! - A denial of `buckets:CreateLink` ends a link. A link to a folder, and a link for more than seven days, also
 //!   end when no policy allows that action any more.
+//! - A link that shares one content is compared with the very object that the response describes.
 //! - A bucket that blocks public policies has no links.
 
 use super::Subject;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::server::access::bucket::BucketAccess;
 use crate::server::call::{Call, Decided};
-use buckets_engine::api::{EncryptionScheme, ObjectHeaders};
+use buckets_engine::api::{ObjectHeaders, ObjectInfo};
 use buckets_identity::LinkScope;
 use buckets_identity::link::is_folder;
 use buckets_policy::{Action, Decision, PolicyType, Reason};
@@ -20,6 +21,12 @@ impl Call<'_> {
     /// Returns the link through which the request came, if any.
     pub(crate) fn link(&self) -> Option<&LinkScope> {
         self.caller.as_ref()?.link.as_deref()
+    }
+
+    /// Whether the request came through a link that shares other content than that of `found`.
+    pub fn has_link_to_other_content(&self, found: &ObjectInfo) -> bool {
+        let content = self.link().and_then(|link| link.content.as_ref());
+        content.is_some_and(|content| !content.matches(&found.etag, found.modified_unix_ms))
     }
 
     /// Fails unless the caller may link the object or folder `key`. `needs_grant` is true if a policy has to allow
@@ -44,13 +51,6 @@ impl Call<'_> {
         if !permits_link(&decided, needs_grant) {
             self.note_decision(decided);
             return Err(self.denied(Action::CreateLink, subject, &decided.decision));
-        }
-        if !is_folder(key) {
-            let object = self.existing_object(bucket, subject).await?.ok_or(Code::NoSuchKey)?;
-            if matches!(object.encryption, Some(EncryptionScheme::Customer { .. })) {
-                let message = "The object is encrypted with SSE-C, and a link cannot supply its key.";
-                return Err(Code::InvalidRequest.with_message(message));
-            }
         }
         Ok(decided.decision.is_allowed())
     }
@@ -85,7 +85,11 @@ impl Call<'_> {
     }
 
     /// Decides `buckets:CreateLink` for an object or a folder.
-    async fn decide_linking(&self, bucket: &BucketAccess, subject: Subject<'_>) -> S3Result<Decided> {
+    pub(super) async fn decide_linking(
+        &self,
+        bucket: &BucketAccess,
+        subject: Subject<'_>,
+    ) -> S3Result<Decided> {
         // A folder has neither tags nor an access control list.
         let of_folder = ObjectHeaders::new();
         let found = if is_folder(subject.key) { self.found.or(Some(&of_folder)) } else { self.found };
@@ -100,6 +104,6 @@ impl Call<'_> {
 }
 
 /// Whether a decision on `buckets:CreateLink` permits a link.
-fn permits_link(linking: &Decided, needs_grant: bool) -> bool {
+pub(super) fn permits_link(linking: &Decided, needs_grant: bool) -> bool {
     if needs_grant { linking.decision.is_allowed() } else { !linking.decision.is_refused() }
 }

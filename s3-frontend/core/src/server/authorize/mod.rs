@@ -15,6 +15,7 @@ mod document;
 mod grant_text;
 pub mod identity;
 mod link;
+pub mod link_visitors;
 mod minio;
 pub(crate) mod permissions;
 pub mod reach;
@@ -189,8 +190,12 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Authorizes the request again for the object `found`, if the decision depends on the object.
+    /// Authorizes the request again for the object `found`, if the decision depends on the object. Also fails if
+    /// the request came through a link that shares other content.
     pub async fn authorize_found(&self, found: &ObjectInfo) -> S3Result<()> {
+        if self.has_link_to_other_content(found) {
+            return Err(Code::AccessDenied.into());
+        }
         if self.decisions.depend_on_object.get() {
             // Boxed to keep the future small, since this path is rare.
             Box::pin(self.about(&found.headers).authorize()).await
@@ -530,7 +535,7 @@ impl<'a> Call<'a> {
     }
 
     /// Reads the object that a decision depends on. Returns `None` if it does not exist.
-    pub(crate) async fn existing_object(
+    pub async fn existing_object(
         &self,
         bucket: &BucketAccess,
         subject: Subject<'_>,

@@ -92,7 +92,7 @@ pub enum Wanted {
 }
 
 /// An access control list in the form of a policy.
-struct AclPolicy {
+pub(super) struct AclPolicy {
     document: Document,
     of: AclOf,
     /// Whether Block Public Access leaves only the grants to named accounts in force.
@@ -286,7 +286,7 @@ impl Call<'_> {
     }
 
     /// Asks the policies a `question` about `action` on the whole bucket, or on what the caller's link leads to.
-    fn ask<T>(
+    pub(super) fn ask<T>(
         &self,
         bucket: &BucketAccess,
         action: Action,
@@ -302,7 +302,7 @@ impl Call<'_> {
             }
             _ => Resource::Bucket(name),
         };
-        let keys = RequestKeys::new(self, None, None).in_bucket(name, &bucket.tags);
+        let keys = RequestKeys::new(self, None, self.found).in_bucket(name, &bucket.tags);
         let effort = Effort::default();
         let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
         let request = Request { effort: &effort, ..request };

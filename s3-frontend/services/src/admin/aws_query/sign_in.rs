@@ -223,5 +223,8 @@ fn session_of_policies(
         );
         QueryError::denied(message)
     })?;
-    Ok(Session::new(DEFAULT_ACCOUNT, of, policies, call.context.unix_ms, seconds, &|| call.env.random_u64()))
+    let stands_for_key = policies.is_empty() && super::sts::wants_lasting_links(parameters);
+    let session =
+        Session::new(DEFAULT_ACCOUNT, of, policies, call.context.unix_ms, seconds, &|| call.env.random_u64());
+    Ok(Session { stands_for_key, ..session })
 }

@@ -190,6 +190,7 @@ async fn get_session_token(
     let seconds = seconds(parameters, USER_SECONDS_DEFAULT, USER_SECONDS_MAX)?;
     check_not_denied(call, caller, Action::GetSessionToken, &keys_of_session(seconds))?;
     let mut session = start(call, caller, NewSession::OfCaller, SessionPolicies::default(), seconds)?;
+    session.stands_for_key = wants_lasting_links(parameters);
     if parameters.text("SecretAccessKey") != Some("derived") {
         credentials(call, &session, &[], xml).await?;
         return Ok(());
@@ -200,6 +201,12 @@ async fn get_session_token(
     session.secret_key = derived_secret(&secret_key, &session.access_key);
     write_credentials(call, &session, &[], None, xml).await?;
     Ok(())
+}
+
+/// Whether the holder of a key or of a provider's token asks for a session that [stands for a long-lived
+/// key](Session::stands_for_key), as the console does.
+pub(super) fn wants_lasting_links(parameters: &Parameters) -> bool {
+    parameters.is_true("LastingLinks")
 }
 
 /// Derives a session's secret key from its user's secret key. The client and the server can each compute it,

@@ -7,8 +7,8 @@
 //!   nothing without a key.
 //! - A missing item stays missing if it could give somebody access without one of these keys.
 //!
-//! Even if the operator names an access key, the restore never replaces its secret. A link is never
-//! restored, because a missing link may have been revoked.
+//! Even if the operator names an access key, the restore never replaces its secret. A link that exists
+//! does not change, and a missing link comes back suspended, as in a new deployment.
 
 use super::buckets;
 use super::format::{Bucket, Fate, Note, Record, Stage, bucket_item};
@@ -85,11 +85,11 @@ impl InUse {
     ) -> Result<Option<Bytes>, ObjectError> {
         let name = record.name.as_str();
         let (kind, path) = name.split_once('/').unwrap_or((name, ""));
-        if kind == "link" {
-            return Ok(None);
-        }
         let present = stored.get(name).map(|present| &present[..]);
         let wanted = records::prepared(call, record, present).await?;
+        if kind == "link" {
+            return Ok(wanted);
+        }
         // The quota of an account is not held back, because the account's clients keep writing.
         let wanted = if kind == "account" { Some(record.text.clone().into()) } else { wanted };
         let Some(wanted) = wanted else { return Ok(None) };

@@ -253,11 +253,16 @@ pub(super) async fn prepared(
         (Kind::AccessKey, _) if call.options.root_key.load().access_key == name => {
             return conflict(format!("the backup has the access key {name}; give the root user another one"));
         }
+        (Kind::Link, _) if present.is_some() => return Ok(None),
+        // A missing link may have been revoked after the backup, so the link comes back suspended.
         (Kind::Link, _) => {
             let link: Link = serde_json::from_str(&record.text).map_err(|_| unreadable(record))?;
-            let Some(bucket) = call.store.cached_bucket(&link.bucket) else { return Ok(None) };
+            let bucket =
+                call.store.cached_bucket(&link.bucket).filter(|_| !link.is_expired(call.context.unix_ms));
+            let Some(bucket) = bucket else { return Ok(None) };
             let bucket_birth = crate::sites::birth::of_bucket(call, &bucket).unwrap_or_default();
-            let attached = Link { bucket_id: bucket.id.to_string(), bucket_birth, ..link };
+            let attached =
+                Link { bucket_id: bucket.id.to_string(), bucket_birth, is_suspended: true, ..link };
             let text = String::from_utf8_lossy(&to_json(&attached)).into_owned();
             let attached = Record { name: record.name.clone(), text, secret: record.secret.clone() };
             return seal(call, kind, &attached).map(Some).ok_or_else(|| unreadable(record));

@@ -13,6 +13,7 @@ use super::records::{self, UNDECRYPTABLE};
 use crate::admin::people::{NO_SIGN_INS_POLICY, how_to_allow_sign_ins};
 use buckets_engine::api::KEYS_OF_PEOPLE_FORBIDDEN;
 use buckets_engine::salvage::{Fate, Omission, SalvagedRoot, State};
+use buckets_identity::link::{self, Link};
 use buckets_identity::sites::{DENIAL_PREFIX, denial_record};
 use buckets_identity::{
     AccessKey, Account, DEFAULT_ACCOUNT, Group, Permissions, Policy, PublicAccessBlock, Records, Role, User,
@@ -140,14 +141,7 @@ impl<'a> Identities<'a> {
             }
             match records::export(&|name, sealed| root.decrypt_secret(name, sealed), name, &found.value) {
                 Ok(None) => {}
-                // The revocation of a link, or the removal of its bucket, may be among the lost changes.
-                Ok(Some(_)) if name.starts_with(buckets_identity::link::PREFIX) => {
-                    self.leave_out(
-                        Fate::Lost,
-                        name,
-                        "links are not salvaged, because they may have been revoked",
-                    );
-                }
+                Ok(Some(record)) if name.starts_with(link::PREFIX) => self.add_link(record),
                 Ok(Some(_)) if !found.is_certain && !self.includes_outdated => {
                     self.leave_out(Fate::Outdated, name, OUTDATED);
                 }
@@ -176,6 +170,27 @@ impl<'a> Identities<'a> {
         };
         let is_outdated = state == State::MaybeOutdated && !self.includes_outdated;
         self.note(if is_outdated { Fate::Outdated } else { Fate::Lost }, "identities", reason);
+    }
+
+    /// Adds a link, even if its revocation may be lost, because a restore suspends every link. Leaves out a link
+    /// that could not work after the restore, or would lead into a later bucket with the name of its bucket.
+    fn add_link(&mut self, record: Record) {
+        let Ok(link) = serde_json::from_str::<Link>(&record.text) else {
+            return self.leave_out(Fate::NotCopied, &record.name, "this release cannot read it");
+        };
+        // A link from another site does not have the id that its bucket has here.
+        let has_bucket = self.root.buckets.iter().any(|bucket| {
+            bucket.info.name == link.bucket
+                && (link.bucket_id.is_empty() || link.bucket_id == bucket.info.id.to_string())
+        });
+        if link.is_of_session {
+            return;
+        }
+        if has_bucket {
+            self.records.insert(record.name.clone(), record);
+        } else if !self.root.has_all_buckets {
+            self.leave_out(Fate::Lost, &record.name, "its bucket is lost or was removed");
+        }
     }
 
     /// Replaces each policy and group that was found but left out, for example as outdated, with one that

@@ -1,24 +1,29 @@
 //! Creates lasting links.
 //!
-//! What must hold: a link outlives the session that creates it only if the link can be served with a long-lived
-//! access key that the session's holder has, or may create.
+//! What must hold:
+//! - A link outlives the session that creates it only if that session stands for a long-lived access key, which
+//!   the session's holder has, or may create.
+//! - No link is created that no visitor could use.
 
+use super::state::{file_of, needs_key_of_client, status_for_visitors};
 use super::{describe, sender};
 use crate::admin::identity_change::{change, with_newest_records};
 use crate::admin::people::creation::{self as person_keys, Recipient};
 use crate::admin::{AdminResult, Refused, read_json};
 use crate::sites;
 use buckets_admin_api::{LinkInfo, NewLink};
-use buckets_engine::api::ObjectError;
+use buckets_engine::api::{ETagDigest, ObjectError, ObjectInfo};
 use buckets_identity::link::{
-    LEVEL, Link, UNGRANTED_MS_MAX, digits_of, has_dot_segment, is_folder, links_max_of, record_name,
+    LEVEL, LEVEL_OF_CONTENT, Link, LinkContent, UNGRANTED_MS_MAX, digits_of, has_dot_segment, is_folder,
+    links_max_of, record_name,
 };
 use buckets_identity::person::Person;
-use buckets_identity::{AccessKey, Caller, NewAccessKey, Records, get};
+use buckets_identity::{AccessKey, Caller, LinkScope, NewAccessKey, Records, get};
 use buckets_s3_core::protocol::date::iso8601_millis;
-use buckets_s3_core::protocol::s3::error::{Code, S3Result};
+use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::protocol::s3::names::check_key;
-use buckets_s3_core::server::call::Call;
+use buckets_s3_core::server::access::bucket::BucketAccess;
+use buckets_s3_core::server::call::{Call, CallState};
 use buckets_s3_core::server::link::path_of;
 use buckets_s3_core::server::request_body::RequestBody;
 use serde_json::json;
@@ -45,6 +50,15 @@ pub(in crate::admin) async fn create(call: &Call<'_>, body: &mut RequestBody<'_>
     let is_long = |seconds: u64| seconds == 0 || seconds * 1000 > UNGRANTED_MS_MAX;
     let needs_grant = is_folder(&new.key) || new.expires_seconds.is_some_and(is_long);
     let is_granted = call.check_may_link(&bucket, &new.key, needs_grant).await?;
+    let object = file_of(call, &bucket, &new.key).await?;
+    if object.is_none() && !is_folder(&new.key) {
+        return Err(S3Error::from(Code::NoSuchKey).into());
+    }
+    if object.as_ref().is_some_and(needs_key_of_client) {
+        let message = "The object is encrypted with SSE-C, and a link cannot supply its key.";
+        return Err(Code::InvalidRequest.with_message(message).into());
+    }
+    let follows = new.follows || sites::lowest_level(call) < LEVEL_OF_CONTENT;
 
     let now_unix_ms = call.context.unix_ms;
     let wanted_unix_ms = match new.expires_seconds {
@@ -77,8 +91,13 @@ pub(in crate::admin) async fn create(call: &Call<'_>, body: &mut RequestBody<'_>
         key: new.key,
         created_unix_ms: now_unix_ms,
         expires_unix_ms: Some(end_unix_ms).filter(|end| *end != u64::MAX),
+        content: object.as_ref().filter(|_| !follows).map(|object| content_of(&bucket, object)),
         ..Link::default()
     };
+    let scope = LinkScope::new("", [0; 32], &link, *bucket.info.id.as_bytes());
+    let confined = Rc::new(creator.confined_to(&link, scope));
+    check_visitors(call, &confined, &link, &bucket, object.as_ref()).await?;
+    let status = status_for_visitors(call, confined, &bucket, object.as_ref()).await?;
     let (name, secret) = change(call, |edit| edit.create_link(link.clone(), &proof)).await?;
     call.note_details(|| {
         let Link { bucket, key, expires_unix_ms, .. } = &link;
@@ -86,7 +105,46 @@ pub(in crate::admin) async fn create(call: &Call<'_>, body: &mut RequestBody<'_>
     });
     tracing::info!(by = call.caller_name(), link = name, "a link was created");
     let path = Some(path_of(&secret, &link.key));
-    Ok(LinkInfo { path, is_orphaned: false, ..describe(call, &name, link, false) })
+    let stored = get::<Link>(&call.access.callers.records(), &name).unwrap_or(link);
+    Ok(LinkInfo { path, ..describe(call, &name, stored, status) })
+}
+
+/// Returns what identifies the content of `object`.
+fn content_of(bucket: &BucketAccess, object: &ObjectInfo) -> LinkContent {
+    // An ETag that comes from one CRC ends like that of a single part. Parts have the digest that the bucket asks
+    // for. A gateway bucket has the ETags of its remote store, and the times of its cache can differ from that store's.
+    let has_crc_parts = object.etag.contains('-') && bucket.etags != ETagDigest::Md5;
+    let may_be_crc =
+        (object.etag.ends_with("-1") || has_crc_parts) && bucket.info.settings.gateway().is_none();
+    LinkContent { etag: object.etag.clone(), modified_unix_ms: may_be_crc.then_some(object.modified_unix_ms) }
+}
+
+/// Fails if no visitor could use the new `link`, now or because of its age before it expires. `creator` is confined
+/// to the link.
+async fn check_visitors(
+    call: &Call<'_>,
+    creator: &Rc<Caller>,
+    link: &Link,
+    bucket: &BucketAccess,
+    object: Option<&ObjectInfo>,
+) -> S3Result<()> {
+    let last_unix_ms = link.expires_unix_ms.unwrap_or(u64::MAX) - 1;
+    for (unix_ms, failure) in [
+        (link.created_unix_ms, "The link would not work"),
+        (last_unix_ms, "The link would stop working before it expires, so choose a shorter time"),
+    ] {
+        let state = CallState::default();
+        let admission = call.through_link(creator.clone(), unix_ms, &state).admission(bucket, object).await?;
+        if !admission.may_open || !admission.may_read {
+            let denial = admission.denial.unwrap_or_default();
+            return Err(Code::AccessDenied.with_message(format!("{failure}: for its visitors, {denial}.")));
+        }
+    }
+    if is_folder(&link.key) {
+        let state = CallState::default();
+        call.through_link(creator.clone(), link.created_unix_ms, &state).check_linked_folder(bucket).await?;
+    }
+    Ok(())
 }
 
 fn check_request(call: &Call<'_>, new: &NewLink) -> AdminResult<()> {
@@ -128,8 +186,8 @@ fn check_remembered(records: &Records, owner: &str) -> Result<(), ObjectError> {
     )))
 }
 
-/// Returns the credentials with which a link of `caller` is served: a long-lived access key if the caller has one
-/// with the same rights, and otherwise the caller's session.
+/// Returns the credentials with which a link of `caller` is served: a long-lived access key if the caller has or
+/// stands for one, and otherwise the caller's session.
 async fn creator_of(call: &Call<'_>, caller: &Rc<Caller>, wanted_unix_ms: u64) -> AdminResult<Rc<Caller>> {
     if let Some(access_key) = caller.lasting_key() {
         let key = holder_of(call, access_key)?;
@@ -137,12 +195,20 @@ async fn creator_of(call: &Call<'_>, caller: &Rc<Caller>, wanted_unix_ms: u64) -
         return Ok(if is_same { key } else { caller.clone() });
     }
     let outlives_session = caller.expires_unix_ms.is_some_and(|end| end < wanted_unix_ms);
-    let key = if outlives_session { key_of_person(call, caller).await? } else { None };
+    let key =
+        if outlives_session && caller.stands_for_key { key_of_person(call, caller).await? } else { None };
     Ok(key.unwrap_or_else(|| caller.clone()))
 }
 
 fn holder_of(call: &Call<'_>, access_key: &str) -> S3Result<Rc<Caller>> {
     Ok(call.access.callers.find(access_key, None, call.context.unix_ms)?.0)
+}
+
+/// Whether `access_key`, the key of a person from an identity provider, is one that [`key_of_person`] uses.
+pub(super) fn is_key_for_links(records: &Records, access_key: &str) -> bool {
+    get::<AccessKey>(records, access_key).is_some_and(|key| {
+        key.name == PERSON_KEY_NAME && key.policy.is_none() && key.expires_unix_ms.is_none()
+    })
 }
 
 /// Returns the key for the links of a person from an identity provider, and creates the key if it is missing. The
@@ -154,11 +220,7 @@ async fn key_of_person(call: &Call<'_>, caller: &Caller) -> AdminResult<Option<R
         return Ok(None);
     }
     let records = call.access.callers.records();
-    let is_for_links = |access_key: &&String| {
-        get::<AccessKey>(&records, access_key).is_some_and(|key| {
-            key.name == PERSON_KEY_NAME && key.policy.is_none() && key.expires_unix_ms.is_none()
-        })
-    };
+    let is_for_links = |access_key: &&String| is_key_for_links(&records, access_key);
     let keys = get::<Person>(&records, &profile.id()).map(|person| person.keys).unwrap_or_default();
     if let Some(key) =
         keys.iter().filter(is_for_links).find_map(|access_key| holder_of(call, access_key).ok())

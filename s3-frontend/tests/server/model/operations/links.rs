@@ -18,7 +18,8 @@ pub fn create(run: &mut Run, target: &Target) -> Option<()> {
     // A site at an earlier level refuses the links of other sites, so the sites would never become equal.
     run.sites.iter().all(|site| site.topology().level >= LEVEL).then_some(())?;
     unblock(run, target)?;
-    let request = admin(LINKS_PATH, json!({ "bucket": target.bucket, "key": target.key }));
+    // A link that follows its key lets later steps check the permissions of later writes.
+    let request = admin(LINKS_PATH, json!({ "bucket": target.bucket, "key": target.key, "follows": true }));
     let Some(reply) = run.try_read(target.site, Caller::User(READER), &request) else {
         // The link may exist, but nobody has its URL.
         run.note_unanswered(&request);

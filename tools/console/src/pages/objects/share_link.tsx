@@ -1,4 +1,4 @@
-import { Button, Group, Modal, Select, Stack, Text, Textarea } from "@mantine/core";
+import { Button, Checkbox, Group, Modal, Select, Stack, Text, Textarea } from "@mantine/core";
 import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { createLink, urlOfLink } from "../../admin/client";
@@ -22,6 +22,8 @@ const EXPIRIES = [
   { value: String(365 * DAY), label: "1 year (needs a permission)" },
   { value: "0", label: "Until it is revoked (needs a permission)" },
 ];
+
+const isFolder = (path: string) => path === "" || path.endsWith("/");
 
 interface ShareLinkProps {
   name: ObjectName;
@@ -61,8 +63,12 @@ interface LastingLinkProps {
 
 function LastingLink({ bucket, path, onPresign, onClose }: LastingLinkProps) {
   const [expiry, setExpiry] = useState(LONGEST);
+  const [follows, setFollows] = useState(false);
   const create = useMutation({
-    mutationFn: () => createLink({ bucket, key: path, expiresSeconds: expiry === LONGEST ? null : Number(expiry) }),
+    mutationFn: () => {
+      const expiresSeconds = expiry === LONGEST ? null : Number(expiry);
+      return createLink({ bucket, key: path, expiresSeconds, ...(follows && { follows }) });
+    },
     meta: { showsError: true },
   });
   return (
@@ -84,6 +90,13 @@ function LastingLink({ bucket, path, onPresign, onClose }: LastingLinkProps) {
               onChange={value => setExpiry(value ?? LONGEST)}
               allowDeselect={false}
             />
+            {!isFolder(path) && (
+              <Checkbox
+                label="Also share later content with this name"
+                checked={follows}
+                onChange={event => setFollows(event.currentTarget.checked)}
+              />
+            )}
             {create.error && <ErrorNotice error={create.error} what="create the link" />}
             <Button type="submit" loading={create.isPending}>
               Create link
@@ -102,7 +115,7 @@ function LastingLink({ bucket, path, onPresign, onClose }: LastingLinkProps) {
 
 function CreatedLink({ link }: { link: LinkInfo }) {
   const url = urlOfLink(link) ?? "";
-  const isFolder = link.key === "" || link.key.endsWith("/");
+  const followed = `whatever is stored ${isFolder(link.key) ? "in this folder" : "under this name"}`;
   return (
     <Stack>
       <Group gap="xs" align="flex-start" wrap="nowrap">
@@ -110,8 +123,10 @@ function CreatedLink({ link }: { link: LinkInfo }) {
         <CopyButton text={url} label="Copy the link" />
       </Group>
       <Text size="sm">
-        Everybody who has the link can read whatever is stored {isFolder ? "in this folder" : "under this name"}
+        Everybody who has the link can read {link.sharesOneContent ? "the present content of this file" : followed}
         {link.expiresUnixMs !== null && ` until ${formatDate(new Date(link.expiresUnixMs))}`}.{" "}
+        {link.sharesOneContent && "The link stops working if the file changes. "}
+        {link.reason && `The link works, but ${link.reason}. `}
         {link.isOfSession ? "The link ends when you sign out." : "Signing out does not end the link."} You can revoke it
         under <TextLink href={pageLink(["access", "links"])}>Links</TextLink>.
       </Text>

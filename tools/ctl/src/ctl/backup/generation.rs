@@ -10,8 +10,8 @@ use super::choices::Choices;
 use super::notes::Notes;
 use super::target::{TargetArgs, tell};
 use super::{
-    Run, check_release, counts, expiry, later_keys, other, post_encrypted, refuse_encrypted, tell_left_out,
-    without_buckets,
+    Run, check_release, counts, expiry, later_keys, links, other, post_encrypted, refuse_encrypted,
+    tell_left_out, without_buckets,
 };
 use crate::ctl::identity::date;
 use crate::ctl::selection::{self, Place, PrefixArg};
@@ -291,6 +291,7 @@ impl Restoring<'_> {
         let objects = self.objects(buckets, &KeySelection::default())?;
         run(Stage::Finished)?.restore(&export, notes)?;
         tell_of_replication(&export);
+        notes.links = links::review(&self.client, &export)?;
         Ok(Report { objects, changed: true, later_keys, ..Report::default() })
     }
 

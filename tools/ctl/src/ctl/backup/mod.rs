@@ -10,6 +10,7 @@ mod expiry;
 mod files;
 mod generation;
 mod later_keys;
+mod links;
 mod notes;
 mod removal;
 mod target;
@@ -244,6 +245,7 @@ pub(super) fn restore(args: RestoreArgs, out: &mut Output<'_>) -> Result<Exit, C
         let done = run.restore(&backup, &mut notes);
         show_progress("");
         done?;
+        notes.links = links::review(&run.client, &backup)?;
     }
     if before < Stage::Prepared || args.disable_later_keys {
         later_keys::review(&run.client, &backup, args.disable_later_keys)?;
@@ -351,6 +353,12 @@ impl Run {
                 let link = serde_json::from_str::<Link>(&record.text);
                 link.is_ok_and(|link| restored_buckets.binary_search(&link.bucket).is_ok())
             });
+            // The node suspends each link. A node of version 0.5.0 would not, but it skips a suspended link.
+            for record in &mut links {
+                if let Ok(link) = serde_json::from_str::<Link>(&record.text) {
+                    record.text = json!(Link { is_suspended: true, ..link }).to_string();
+                }
+            }
             self.records("links", &links, notes)?;
         }
         if refused > 0 {

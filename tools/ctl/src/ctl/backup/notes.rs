@@ -1,6 +1,7 @@
 //! Reports what a restore has done about identities, settings and lifecycle rules, apart from copying them
 //! into a new deployment.
 
+use super::links::RestoredLinks;
 use super::target::tell;
 use buckets_identity::{DEFAULT_ACCOUNT, access_key_record};
 use buckets_s3_services::backup_format::{Fate, Note, bucket_item};
@@ -17,6 +18,7 @@ pub(super) struct Notes {
     withheld_buckets: Vec<String>,
     /// The lifecycle rules that would have expired restored versions at once.
     disabled_rules: Vec<DisabledRule>,
+    pub(super) links: RestoredLinks,
 }
 
 #[derive(Serialize)]
@@ -68,6 +70,8 @@ impl Notes {
             ),
             ("buckets whose objects are not restored", self.withheld_buckets.len()),
             ("lifecycle rules to enable again when the restored versions may go", self.disabled_rules.len()),
+            ("links that are restored but suspended", self.links.suspended.len()),
+            ("links that have ended or are not restored", self.links.ended.len() + self.links.missing.len()),
         ];
         counts.into_iter().filter(|(_, count)| *count > 0)
     }

@@ -136,6 +136,19 @@ impl Stream {
         }
     }
 
+    /// Chooses whether the connection is reset when the stream is dropped or the process ends. The peer then gets
+    /// an error instead of the end of the stream, and may lose data that it has not read yet.
+    pub fn reset_on_close(&self, resets: bool) -> io::Result<()> {
+        match self {
+            Self::Real(s) => s.reset_on_close(resets),
+            #[cfg(feature = "sim")]
+            Self::Sim(s) => {
+                s.reset_on_close(resets);
+                Ok(())
+            }
+        }
+    }
+
     /// Makes writes wait while the kernel holds about `bytes` bytes that it could not send yet. By default, the
     /// kernel buffers several MiB for a peer that does not read. `None` restores that default.
     pub fn limit_unsent_bytes(&self, bytes: Option<u32>) -> io::Result<()> {

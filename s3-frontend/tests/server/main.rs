@@ -26,6 +26,7 @@ mod fork_access;
 mod fuzz;
 mod gzip;
 mod headers;
+mod http_1_0;
 mod iam;
 mod identity_turns;
 mod if_absent;

@@ -61,7 +61,7 @@ fn document(sql: &str) -> String {
     )
 }
 
-fn query(target: &str, sql: &str) -> Request {
+pub fn query(target: &str, sql: &str) -> Request {
     Request::new("POST", &format!("{target}?select&select-type=2")).body(document(sql))
 }
 

@@ -263,6 +263,10 @@ impl RealStream {
         Ok(set_tcp_keepidle(&self.writing.socket, idle)?)
     }
 
+    pub(crate) fn reset_on_close(&self, resets: bool) -> io::Result<()> {
+        Ok(set_socket_linger(&self.writing.socket, resets.then_some(Duration::ZERO))?)
+    }
+
     pub(crate) fn limit_unsent_bytes(&self, bytes: Option<u32>) -> io::Result<()> {
         kernel::set_unsent_bytes_max(&self.writing.socket, bytes.unwrap_or(0))
     }

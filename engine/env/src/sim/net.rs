@@ -473,10 +473,10 @@ impl Network {
         Ok(())
     }
 
-    /// Makes [`Network::close`] reset the connection.
-    pub(super) fn reset_on_drop(&mut self, key: EndKey) {
+    /// Chooses whether [`Network::close`] resets the connection.
+    pub(super) fn reset_on_close(&mut self, key: EndKey, resets: bool) {
         if let Some((end, _)) = self.ends(key) {
-            end.resets = true;
+            end.resets = resets;
         }
     }
 

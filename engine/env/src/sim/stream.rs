@@ -221,6 +221,11 @@ impl SimStream {
         SimStream::new(&env.world, detached.process, detached.key)
     }
 
+    pub(crate) fn reset_on_close(&self, resets: bool) {
+        let OpenEnd { world, key, .. } = &*self.reading.end;
+        world.network.borrow_mut().reset_on_close(*key, resets);
+    }
+
     pub(crate) fn peer_address(&self) -> io::Result<SocketAddr> {
         let OpenEnd { world, key, .. } = &*self.reading.end;
         world.network.borrow_mut().peer_address(*key).ok_or_else(|| ErrorKind::NotConnected.into())
@@ -251,7 +256,7 @@ impl SimReadHalf {
 impl SimWriteHalf {
     pub(crate) fn reset_on_drop(&self) {
         let OpenEnd { world, key, .. } = &*self.end;
-        world.network.borrow_mut().reset_on_drop(*key);
+        world.network.borrow_mut().reset_on_close(*key, true);
     }
 
     pub(crate) async fn write_with(

@@ -340,7 +340,8 @@ impl Connection {
         // already announced whether the connection stays open.
         let is_last = shared.draining.get() || entry.is_evicted();
         let will_close = is_last && early_response != EarlyResponse::Started;
-        let keep_alive = head.keep_alive() && is_reusable && !will_close;
+        let keep_alive =
+            head.keep_alive() && is_reusable && !will_close && !response.ends_with_connection(head);
         let throttle = permit.as_ref().map(RequestPermit::throttle).unwrap_or_default();
         let mut writer = ResponseWriter::new(shared, stream, entry, throttle, timings, target.path());
         let sent = match early_response {

@@ -1,6 +1,7 @@
 //! The response to one request. An operation creates the response, and the connection sends it.
 
 use crate::protocol::date::DateText;
+use crate::protocol::http::head::Head;
 use crate::protocol::http::response::ResponseHead;
 use crate::protocol::s3::error::{Code, S3Error};
 use crate::server::Shared;
@@ -71,6 +72,12 @@ impl Response {
     pub fn document(mut head: ResponseHead, content_type: &str, document: impl Into<Vec<u8>>) -> Response {
         head.header("Content-Type", content_type);
         Response { head, body: ResponseBody::Bytes(document.into()) }
+    }
+
+    /// Whether the client finds the end of the body only by the end of the connection. HTTP/1.0 has no other way
+    /// to send a body of unknown length.
+    pub(super) fn ends_with_connection(&self, request: &Head) -> bool {
+        request.is_version_1_0() && matches!(self.body, ResponseBody::Streamed(_))
     }
 
     /// Returns the memory held by the response's document, or by the object's list of parts, which can have

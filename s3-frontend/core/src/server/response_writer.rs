@@ -99,6 +99,7 @@ impl<'a> ResponseWriter<'a> {
         response: Response,
         keep_alive: bool,
     ) -> Result<Vec<u8>, SendFailed> {
+        let ends_with_connection = response.ends_with_connection(request);
         let Response { mut head, body } = response;
         if !keep_alive {
             head.header("Connection", "close");
@@ -126,9 +127,15 @@ impl<'a> ResponseWriter<'a> {
             // object.
             ResponseBody::Bytes(_) => {}
             ResponseBody::Streamed(body) => {
-                head.header("Transfer-Encoding", "chunked");
+                if body.is_live() {
+                    // By default, nginx holds back a response until its buffer is full.
+                    head.header("X-Accel-Buffering", "no");
+                }
+                if !ends_with_connection {
+                    head.header("Transfer-Encoding", "chunked");
+                }
                 let head = head.finish();
-                Box::pin(self.write_streamed(&head, body)).await?;
+                Box::pin(self.write_streamed(&head, body, !ends_with_connection)).await?;
                 return Ok(head);
             }
             ResponseBody::Blocks { length, first, rest } => {
@@ -211,9 +218,19 @@ impl<'a> ResponseWriter<'a> {
         self.write_parts(head, &kept).await
     }
 
-    /// Sends a body with chunked encoding while it is generated.
-    async fn write_streamed(&mut self, head: &[u8], mut body: StreamedBody) -> Result<(), SendFailed> {
+    /// Sends a body while it is generated. Unless the body `is_chunked`, the connection must be closed afterwards.
+    async fn write_streamed(
+        &mut self,
+        head: &[u8],
+        mut body: StreamedBody,
+        is_chunked: bool,
+    ) -> Result<(), SendFailed> {
         let shared = self.shared;
+        if !is_chunked {
+            // An orderly close would tell the client that the body is complete. So until the body is complete,
+            // closing resets the connection, even if the process is killed.
+            self.stream.reset_on_close(true).map_err(|_| SendFailed)?;
+        }
         let mut before = head.to_vec();
         let mut next = body.next(shared).await;
         loop {
@@ -233,7 +250,9 @@ impl<'a> ResponseWriter<'a> {
                 // every block.
                 self.started = None;
             }
-            before.extend_from_slice(format!("{:x}\r\n", block.len()).as_bytes());
+            if is_chunked {
+                before.extend_from_slice(format!("{:x}\r\n", block.len()).as_bytes());
+            }
             let write = async { self.write_parts(&before, &block).await.map(|()| shared.env.now()) };
             let (written, following) = body.next_beside(shared, write).await;
             // Time in which the client had nothing to receive does not count against its minimum transfer
@@ -241,11 +260,15 @@ impl<'a> ResponseWriter<'a> {
             let idle = shared.env.now().since(written?);
             self.started = self.started.map(|started| started.after(idle));
             next = following;
-            before = b"\r\n".to_vec();
+            before = if is_chunked { b"\r\n".to_vec() } else { Vec::new() };
         }
-        // Append the terminating chunk. If the body had no blocks, `before` still contains the unsent head.
-        before.extend_from_slice(b"0\r\n\r\n");
-        self.write_parts(&before, &[]).await
+        // If the body had no blocks, `before` still contains the unsent head.
+        if is_chunked {
+            before.extend_from_slice(b"0\r\n\r\n");
+            return self.write_parts(&before, &[]).await;
+        }
+        self.write_parts(&before, &[]).await?;
+        self.stream.reset_on_close(false).map_err(|_| SendFailed)
     }
 
     /// Sends the document of a response whose head was sent early, while the operation was still running.

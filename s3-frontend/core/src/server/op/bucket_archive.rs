@@ -20,9 +20,6 @@ pub(crate) async fn get_bucket_archive(call: &Call<'_>) -> S3Result<Response> {
     if !matches!(format, "" | "tar" | "zip") {
         return Err(S3Error::invalid_argument("The formats are tar and zip.", "archive", format));
     }
-    if call.head.is_version_1_0() {
-        return Err(Code::InvalidRequest.with_message("Archives need HTTP/1.1. If the request has passed a proxy, the proxy must use that version; in nginx, set proxy_http_version 1.1."));
-    }
     if !call.signs_all_parameters() {
         let message = "Archives need a signature of version 4, because version 2 does not sign the prefix.";
         return Err(Code::InvalidRequest.with_message(message));

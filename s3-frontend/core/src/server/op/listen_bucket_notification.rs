@@ -16,9 +16,6 @@ use buckets_engine::api::{BucketInfo, FeedPosition};
 const BUCKETS_MAX: usize = 100;
 
 pub(crate) async fn listen_bucket_notification(call: &Call<'_>) -> S3Result<Response> {
-    if call.head.is_version_1_0() {
-        return Err(Code::InvalidRequest.with_message("Listening needs HTTP/1.1."));
-    }
     let events = call.target.query_pairs().filter(|(name, _)| *name == "events");
     let events = events.map(|(_, event)| event.to_owned()).collect();
     let prefix = call.query("prefix");

@@ -1,7 +1,7 @@
 //! SelectObjectContent: checks the request and its SQL. The query runs while the response is sent.
 
 use crate::protocol::limits::RULES_XML_BYTES_MAX;
-use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::error::S3Result;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::call::{Call, version_header};
 use crate::server::op::encryption;
@@ -16,9 +16,6 @@ use buckets_select::{Dialect, Request, RequestReader};
 pub(crate) async fn select_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
     let dialect = if call.is_minio_compatible() { Dialect::Minio } else { Dialect::Aws };
     let request = read_request(&call.read_xml(body, RULES_XML_BYTES_MAX).await?, dialect)?;
-    if call.head.is_version_1_0() {
-        return Err(Code::HttpVersionNotSupported.into());
-    }
     let requested = call.version()?;
     let key = encryption::key_for_read(call)?;
     let info = match call.allowed_object().await {

@@ -163,6 +163,14 @@ impl Transport {
         }
     }
 
+    /// Chooses whether closing resets the connection, like [`Stream::reset_on_close`].
+    pub(crate) fn reset_on_close(&self, resets: bool) -> io::Result<()> {
+        match self {
+            Transport::Plain(stream) | Transport::Local(stream, _) => stream.reset_on_close(resets),
+            Transport::Tls(stream) => stream.stream().reset_on_close(resets),
+        }
+    }
+
     /// Closes the sending direction, like [`Stream::shutdown_write`].
     pub(crate) async fn shutdown_write(&mut self) -> io::Result<()> {
         match self {

@@ -3,7 +3,7 @@
 //!
 //! What must hold: `mc` prints the strings in these lines verbatim, so every line is escaped with [`shown`].
 
-use super::answer::{Answer, INVALID_ARGUMENT, MinioResult, Refusal};
+use super::answer::{Answer, MinioResult, Refusal};
 use crate::terminal_text::shown;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Error};
@@ -18,9 +18,6 @@ pub(super) const INTERRUPTED: &str =
     "Watching ends after an hour, and when your permissions change. Run the command again.";
 
 pub(super) fn answer(call: &Call<'_>, source: impl LineSource + 'static) -> MinioResult {
-    if call.head.is_version_1_0() {
-        return Err(INVALID_ARGUMENT.with_message("Watching needs HTTP/1.1."));
-    }
     let stream = RequestStream::of(&call.live_streams.of_requests, call.receiver(None), Box::new(source));
     Ok(Answer::Requests(Box::new(stream.ok_or_else(|| S3Error::from(Code::SlowDown))?)))
 }

@@ -27,6 +27,10 @@ pub struct BucketUsage {
     pub name: String,
     /// The account that owns the bucket.
     pub account: String,
+    /// The name of that account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub account_name: Option<String>,
     pub created_unix_ms: u64,
     /// Current objects.
     pub objects: u64,

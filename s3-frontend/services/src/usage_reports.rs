@@ -88,6 +88,7 @@ pub(super) async fn bucket_usage(
     Ok(BucketUsage {
         name: bucket.name.clone(),
         account: bucket.owner.as_str().to_owned(),
+        account_name: Some(account_name(&call.access, bucket.owner)),
         created_unix_ms: bucket.created_unix_ms,
         objects: usage.objects,
         noncurrent_versions: usage.noncurrent_versions,
@@ -168,6 +169,14 @@ async fn creators(env: &Env, records: &Records, buckets: &[(Arc<BucketInfo>, Usa
     creators
 }
 
+/// Returns the name of an account. The default account may have no record.
+fn account_name(access: &Access, account: AccountId) -> String {
+    match access.callers.account(account).name.as_str() {
+        "" if account == AccountId::DEFAULT => "default".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
 /// Returns the usage and quotas of the accounts and of the largest buckets and users, in Prometheus' text
 /// format. The values cover the whole deployment, whichever node reports them. The result is empty if
 /// `buckets` is `None`.
@@ -210,6 +219,17 @@ pub(super) async fn metrics(
             (format!("bucket=\"{}\"", bucket.name), *usage, quota, used)
         })
         .collect();
+    // The name is a series of its own, so that queries which match the labels of the other series keep working.
+    metric_header(
+        &mut out,
+        "buckets_account_info",
+        "Always 1. Gives the name of an account that has buckets.",
+        "gauge",
+    );
+    for account in accounts.keys() {
+        let name = account_name(access, *account);
+        let _ = writeln!(out, "buckets_account_info{{account=\"{account}\",name=\"{name}\"}} 1");
+    }
     let accounts: Vec<_> = accounts
         .into_iter()
         .map(|(account, usage)| {

@@ -47,6 +47,7 @@ mod model;
 mod multipart;
 mod notification_targets;
 mod objects;
+mod other_accounts;
 mod other_action_names;
 mod path_prefix;
 mod permissions;

@@ -14,7 +14,7 @@ impl Call<'_> {
         let is_of_owner =
             |caller: &&Caller| owner.is_none_or(|owner| owner.as_str() == caller.identity.account);
         let Some(caller) = self.caller.as_deref().filter(is_of_owner) else {
-            return self.naming_proxy(Code::AccessDenied.into());
+            return self.naming_proxy(self.denied_to_outsider(subject.bucket, Code::AccessDenied));
         };
         let resource = match (action.resource_type(), subject) {
             (ResourceType::Object, Subject { bucket, key, .. }) => format!("arn:aws:s3:::{bucket}/{key}"),
@@ -22,6 +22,24 @@ impl Call<'_> {
             (ResourceType::Account, _) => "*".to_owned(),
         };
         self.naming_proxy(access_denied(caller, action, &format!("\"{resource}\""), decision))
+    }
+
+    /// Builds the error with `code` for a caller who is not in the account that owns `bucket`. The root user of the
+    /// default account sees all accounts anyway, so that user is told the reason and the way on. Nobody else is told
+    /// anything.
+    pub(crate) fn denied_to_outsider(&self, bucket: &str, code: Code) -> S3Error {
+        let is_operator = self.caller.as_deref().is_some_and(Caller::is_unlimited_root)
+            && self.check_deployment_admin().is_ok();
+        let owner =
+            if is_operator { self.store.cached_bucket(bucket).map(|bucket| bucket.owner) } else { None };
+        let Some(owner) = owner.filter(|owner| *owner != self.account()) else { return code.into() };
+        let name = &self.access.callers.account(owner).name;
+        let message = format!(
+            "The bucket {bucket} belongs to the account {name} ({owner}), and root's keys are of the default account. \
+             Send the request with a key of {name}, which `bucketsctl key add --account {name}` creates. A batch job \
+             cannot use that key, and needs a bucket policy that allows the default account"
+        );
+        code.with_message(message).caused_by(Cause::DeniedUnlikeMinio)
     }
 
     /// Adds to the message of a denial that the request came through a proxy that is not trusted, if a policy

@@ -112,9 +112,10 @@ impl<'a> Call<'a> {
             );
             let is_known = self.caller.is_some() && is_about_policy;
             return Err(if is_known {
-                Code::MethodNotAllowed.with_detail("ResourceType", "BUCKETPOLICY")
+                self.denied_to_outsider(self.bucket(), Code::MethodNotAllowed)
+                    .with_detail("ResourceType", "BUCKETPOLICY")
             } else {
-                Code::AccessDenied.into()
+                self.denied_to_outsider(self.bucket(), Code::AccessDenied)
             });
         }
         let subject = Subject {

@@ -135,7 +135,7 @@ pub(crate) async fn select(call: &mut Call<'_>) -> S3Result<Option<Response>> {
     }
     // Strangers must not find out which snapshots a public bucket has.
     if !call.is_of_owner(&call.bucket_access(bucket).await?.info) {
-        return Err(Code::AccessDenied.into());
+        return Err(call.denied_to_outsider(bucket, Code::AccessDenied));
     }
     match call.store.snapshot_named(bucket, text).await {
         Ok(snapshot) => call.decisions.snapshot.set(Some(snapshot.epoch)),
@@ -184,7 +184,9 @@ pub async fn own_bucket(call: &Call<'_>, name: &str, action: Action) -> S3Result
     }
     let bucket = call.administered_bucket(action, name).await?;
     call.check_expected_owner("x-amz-expected-bucket-owner", &bucket)?;
-    call.is_of_owner(&bucket.info).then_some(bucket).ok_or_else(|| Code::AccessDenied.into())
+    call.is_of_owner(&bucket.info)
+        .then_some(bucket)
+        .ok_or_else(|| call.denied_to_outsider(name, Code::AccessDenied))
 }
 
 async fn listed_bucket(call: &Call<'_>, name: &str) -> S3Result<Rc<BucketAccess>> {

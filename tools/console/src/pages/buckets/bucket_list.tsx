@@ -4,6 +4,7 @@ import { useAllUsage } from "../../admin/queries";
 import type { BucketUsage } from "../../admin/types";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { useBuckets } from "../../s3/queries";
+import { currentSession } from "../../session/session";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
 import { isDenied } from "../../ui/errors";
@@ -148,6 +149,11 @@ function BucketRow({ row, hasUsage, onDelete }: { row: Row; hasUsage: boolean; o
           {usage && <BucketKindBadge usage={usage} />}
           <PublicBadge bucket={name} />
         </Group>
+        {usage && usage.account !== currentSession().account && (
+          <Text size="xs" c="dimmed">
+            Account {usage.accountName} ({usage.account})
+          </Text>
+        )}
       </Table.Td>
       {hasUsage && <Table.Td className="numeric wide-only">{usage && formatCount(usage.objects)}</Table.Td>}
       {hasUsage && (

@@ -434,7 +434,10 @@ fn table(buckets: &[BucketUsage]) -> Table {
     for bucket in buckets {
         table.row(vec![
             bucket.name.clone(),
-            bucket.account.clone(),
+            match &bucket.account_name {
+                Some(name) => format!("{name} ({})", bucket.account),
+                None => bucket.account.clone(),
+            },
             bucket.objects.to_string(),
             bucket.noncurrent_versions.to_string(),
             ByteSize(bucket.bytes).to_string(),

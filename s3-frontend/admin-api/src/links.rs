@@ -51,6 +51,10 @@ pub struct LinkInfo {
     /// The link's URL without the endpoint, such as `/_share/SECRET/NAME`. Only the access key or session that
     /// made the link gets it.
     pub path: Option<String>,
+    /// The address that precedes `path` in the link's URL, if the node has been given its public address.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub public_url: Option<String>,
     /// Whether the link also ends when the session that created it signs out.
     pub is_of_session: bool,
     /// Whether the link's bucket, or the access key or session that created the link, is gone or disabled.

@@ -110,7 +110,7 @@ fn a_following_link_serves_the_current_object_and_nothing_else() {
             let reply = visit(&fixture, &link, query).await.expect(200);
             assert_eq!(reply.text(), "<p>new</p>", "{query}");
             for (name, value) in [
-                ("content-type", "text/html"),
+                ("content-type", "text/html; charset=utf-8"),
                 ("content-disposition", "inline; filename*=UTF-8''a.txt"),
                 ("content-security-policy", "sandbox allow-downloads"),
                 ("cache-control", "private, no-cache"),
@@ -187,7 +187,7 @@ fn long_links_and_folders_need_an_allow_at_each_use() {
         let folder = create(&mut alice, "docs/", Some(0)).await;
         assert_eq!(folder.expires_unix_ms, None);
         assert!(!visit(&fixture, &folder, "").await.expect(200).text().contains("private"));
-        for denied in ["private/c.txt", "private/", "?zip"] {
+        for denied in ["private/c.txt", "private/", "private/?zip"] {
             visit(&fixture, &folder, denied).await.expect(404);
         }
         try_create(&mut alice, "docs/private/c.txt", Some(60)).await.expect(403);

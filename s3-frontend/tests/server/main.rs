@@ -32,6 +32,7 @@ mod identity_turns;
 mod if_absent;
 mod limits;
 mod link_states;
+mod link_visits;
 mod links;
 mod listings;
 mod live_requests;

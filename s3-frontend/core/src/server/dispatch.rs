@@ -203,19 +203,23 @@ async fn serve_link<'a>(
     context: &RequestContext<'_>,
     body: &mut RequestBody<'_>,
 ) -> Outcome<'a> {
-    let link::Visit { operation, caller, signature } = match link::open(shared, head, target, context.unix_ms)
-    {
-        Ok(visit) => visit,
-        Err(error) => return link::refuse(context, head, error),
-    };
+    let link::Visit { operation, caller, signature, folder_url } =
+        match link::open(shared, head, target, context.unix_ms) {
+            Ok(visit) => visit,
+            Err(error) => return link::refuse(context, head, error),
+        };
     let head = &*head;
     let target = &*target;
     let resource = Resource::locate(None, target.path());
     let state = CallState::default();
     let mut call = Call::new(shared, head, target, operation, resource, context, &state);
     // The rewritten request is unsigned, so its authentication leaves this caller in place.
-    (call.caller, call.signature) = (Some(caller), Some(signature));
-    let outcome = serve_client(shared, entry, Ok(operation), &mut call, body).await;
+    (call.caller, call.signature) = (Some(caller.clone()), Some(signature));
+    let mut outcome = serve_client(shared, entry, Ok(operation), &mut call, body).await;
+    if let Some(url) = folder_url {
+        call.caller = Some(caller);
+        link::last_slash::redirect(&call, &url, &mut outcome.result).await;
+    }
     link::finish(context, resource.key(), outcome)
 }
 

@@ -80,6 +80,8 @@ pub struct Options {
     pub domains: Vec<String>,
     /// The path below which a proxy serves this server, if any.
     pub path_prefix: Option<PathPrefix>,
+    /// The address with which the URLs of links begin, including the path prefix and without a slash at its end.
+    pub public_url: Option<String>,
     /// Whether requests may have an `Authorization` header of Signature Version 2.
     pub accepts_signature_v2: bool,
     /// Whether requests may have bearer tokens or simple HMACs, which do not cover the body.
@@ -232,6 +234,7 @@ impl Default for Options {
             accepts_any_region: false,
             domains: Vec::new(),
             path_prefix: None,
+            public_url: None,
             accepts_signature_v2: true,
             accepts_simple_signatures: false,
             accepts_sse_c_over_http: false,

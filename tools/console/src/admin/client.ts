@@ -262,7 +262,7 @@ export const createLink = (link: NewLink) => call<LinkInfo>("links", { method: "
 export const revokeLink = (name: string) => call<void>("links", { method: "DELETE", query: { name } });
 export const resumeLink = (name: string) => call<LinkInfo>("links/resume", { method: "POST", query: { name } });
 /** Only the access key that made a link gets its URL. */
-export const urlOfLink = (link: LinkInfo) => (link.path ? endpointUrl() + link.path : undefined);
+export const urlOfLink = (link: LinkInfo) => (link.path ? (link.publicUrl ?? endpointUrl()) + link.path : undefined);
 
 /** The newest first. `wantsAll` adds the links of the users whom this user administers. */
 export async function listLinks(wantsAll: boolean): Promise<LinkInfo[]> {

@@ -74,6 +74,7 @@ struct ShownLink {
 
 impl ShownLink {
     fn new(endpoint: &str, info: LinkInfo) -> ShownLink {
+        let endpoint = info.public_url.as_deref().unwrap_or(endpoint);
         let url = info.path.as_ref().map(|path| format!("{endpoint}{path}"));
         ShownLink { info, url }
     }

@@ -110,6 +110,10 @@ pub struct NodeArgs {
     /// Path below which a proxy serves S3 and the console, such as /s3 [default: BUCKETS_PATH_PREFIX, or none]
     #[arg(long, value_name = "PATH")]
     pub path_prefix: Option<String>,
+    /// URL at which visitors reach this deployment; the URLs of links begin with it [default: BUCKETS_PUBLIC_URL,
+    /// or the address that the link's creator uses]
+    #[arg(long, value_name = "URL")]
+    pub public_url: Option<String>,
     /// File with the master keys for server-side encryption, one per line, 64 hexadecimal digits each; all of them can decrypt. Keep a
     /// copy: encrypted objects are lost without it [default: master.keys next to the root credentials; with a cluster file, a key derived
     /// from its secret]

@@ -77,6 +77,8 @@ pub enum ConfigError {
     TrustedProxy(String),
     #[error("path_prefix: `{0}` cannot be used: {1}")]
     PathPrefix(String, &'static str),
+    #[error("public_url: write a URL such as https://s3.example.com, without a user or a query")]
+    PublicUrl,
     /// Contains the name of the setting, and what is wrong with it.
     #[error("{0}: {1}")]
     PlainHttp(String, String),

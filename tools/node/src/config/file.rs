@@ -88,6 +88,8 @@ pub struct ConfigFile {
     pub trusted_proxies: Vec<String>,
     /// As `--path-prefix`. Example: `"/s3"`.
     pub path_prefix: Option<String>,
+    /// As `--public-url`. Example: `"https://example.com"`.
+    pub public_url: Option<String>,
     /// As `--master-keys`. Example: `"master.keys"`.
     pub master_keys: Option<PathBuf>,
     /// As `--master-keys-command`. Example: `"..."`.

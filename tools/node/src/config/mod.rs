@@ -10,6 +10,7 @@ mod file;
 mod flush;
 mod placeholders;
 mod plain_http;
+mod public_url;
 mod redirects;
 pub(crate) mod sftp;
 #[cfg(test)]
@@ -22,6 +23,7 @@ pub use error::ConfigError;
 pub use file::{ConfigFile, LimitsSection, LogFormat, LogSection, WebsitesSection};
 pub(crate) use flush::FLUSH_VARIABLE;
 pub use flush::wanted_flush;
+pub use public_url::PublicUrl;
 pub use redirects::RedirectsSection;
 
 use crate::audit::AuditSection;
@@ -44,6 +46,7 @@ use buckets_s3_core::Network;
 use buckets_s3_core::server::{AllowedHttp, Compatibility, MinioOptions, PathPrefix, Redirects};
 use buckets_sftp::SftpSection;
 use disks::absolute;
+use public_url::PUBLIC_URL_VARIABLE;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -132,6 +135,8 @@ pub struct NodeConfig {
     pub trusted_proxies: Vec<Network>,
     /// The path below which a proxy serves this node, if any.
     pub path_prefix: Option<PathPrefix>,
+    /// The address at which visitors reach the deployment, if the operator has named it.
+    pub public_url: Option<PublicUrl>,
     /// Which downloads are redirected to the node that has their data. If `None`, no download is redirected.
     pub redirects: Option<Redirects>,
     /// The source of the master keys for server-side encryption. If it is still `None` after the disks are
@@ -386,6 +391,11 @@ impl NodeArgs {
                 self.path_prefix.clone(),
                 env(PATH_PREFIX_VARIABLE),
                 file.path_prefix,
+            ])?,
+            public_url: PublicUrl::of_first([
+                self.public_url.clone(),
+                env(PUBLIC_URL_VARIABLE),
+                file.public_url,
             ])?,
             redirects: file.redirects.map(RedirectsSection::complete).transpose()?,
             master_keys: match (file.master_keys, file.master_keys_command) {

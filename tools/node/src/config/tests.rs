@@ -186,6 +186,24 @@ fn a_variable_overrides_the_file_and_a_flag_overrides_both() {
 }
 
 #[test]
+fn the_public_url_comes_from_the_flag_or_the_file_and_gains_the_path_prefix() {
+    let (_directory, args) =
+        config("disks = [\"/d\"]\npath_prefix = \"/s3\"\npublic_url = \"https://file.test/\"");
+    let chosen = |flag: Option<&str>| {
+        let args = NodeArgs { public_url: flag.map(str::to_owned), ..args.clone() };
+        args.resolve(home).map(|config| config.public_url.unwrap().with_prefix(config.path_prefix.as_ref()))
+    };
+    assert_eq!(chosen(None).unwrap(), "https://file.test/s3");
+    assert_eq!(chosen(Some("http://flag.test:81/own")).unwrap(), "http://flag.test:81/own");
+    for wrong in ["flag.test", "ftp://flag.test", "https://user:word@flag.test", "https://flag.test/?a"] {
+        assert!(
+            chosen(Some(wrong)).unwrap_err().to_string().starts_with("public_url: write a URL"),
+            "{wrong}"
+        );
+    }
+}
+
+#[test]
 fn the_path_prefix_comes_from_the_flag_the_variable_or_the_file() {
     let (_directory, args) = config("disks = [\"/d\"]\npath_prefix = \"/file/\"");
     let chosen = |flag: Option<&str>, variable: &str| {

@@ -631,6 +631,7 @@ fn server_options(
         accepts_any_region: config.accepts_any_region,
         domains,
         path_prefix: config.path_prefix.clone(),
+        public_url: config.public_url.as_ref().map(|url| url.with_prefix(config.path_prefix.as_ref())),
         accepts_signature_v2: config.signature_v2,
         accepts_simple_signatures: config.simple_signatures,
         trusted_proxies: config.trusted_proxies.clone(),

@@ -97,10 +97,8 @@ const REPLACEMENTS: &[(&[&str], &str)] = &[
     (&["SCANNER_", "HEAL_"], "use --scrub-every, --scrub-rate-max and `bucketsctl job throttle`"),
     (&["CACHE_", "MEMLIMIT"], "use --cache"),
     (&["STORAGE_CLASS_"], "all objects have the parity of MINIO_STORAGE_CLASS_STANDARD"),
-    (
-        &["SERVER_URL", "BROWSER_REDIRECT"],
-        "it is not needed, the console uses the address at which it was opened",
-    ),
+    (&["BROWSER_REDIRECT"], "it is not needed, the console uses the address at which it was opened"),
+    (&["SERVER_URL"], "use --public-url"),
     (&["UPDATE", "CALLHOME", "SUBNET", "LICENSE"], "it is not needed, Buckets contacts no vendor"),
     (&["CI_CD", "ROOTDRIVE", "ROOTDISK"], "it is not needed, the folders may be on the disk of the system"),
     (&["ARGS", "ENDPOINTS"], "use MINIO_VOLUMES"),

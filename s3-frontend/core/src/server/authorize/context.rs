@@ -88,7 +88,10 @@ fn has_effect(name: KeyName, call: &Call<'_>) -> bool {
         KeyName::S3CopySource | KeyName::S3XAmzMetadataDirective => {
             matches!(operation, Operation::CopyObject | Operation::UploadPartCopy)
         }
-        KeyName::S3Delimiter => lists_objects || operation == Operation::ListMultipartUploads,
+        // The zip file of a link is authorized folder by folder, like the link's pages.
+        KeyName::S3Delimiter => {
+            lists_objects || operation == Operation::ListMultipartUploads || call.link().is_some()
+        }
         KeyName::S3MaxKeys => lists_objects,
         KeyName::S3AnnotationPrefix | KeyName::S3MaxAnnotationResults => {
             operation == Operation::ListObjectAnnotations

@@ -11,6 +11,9 @@
 //!   a user.
 //! - Content runs no scripts, and caches ask again before each use.
 
+mod charset;
+pub(super) mod last_slash;
+pub(super) mod listing;
 pub(super) mod page;
 
 use super::call::{SignatureInfo, SignaturePlace};
@@ -57,6 +60,8 @@ pub(super) struct Visit {
     pub(super) operation: Operation,
     pub(super) caller: Rc<Caller>,
     pub(super) signature: SignatureInfo,
+    /// Where the visitor is sent if the path, which does not end with a slash, turns out to name a folder.
+    pub(super) folder_url: Option<String>,
 }
 
 /// Returns the path of the link with this secret to the object or folder `key`.
@@ -89,7 +94,8 @@ pub(super) fn open(shared: &Shared, head: &mut Head, target: &mut Target, unix_m
         // Policies that restrict presigned URLs, by their place in the query or by their age, also restrict links.
         let age_ms = i64::try_from(unix_ms.saturating_sub(scope.created_unix_ms)).ok();
         let signature = SignatureInfo { place: SignaturePlace::Query, scheme: SignatureScheme::Link, age_ms };
-        Ok((Visit { operation, caller, signature }, rewritten))
+        let folder_url = last_slash::corrected_url(scope, target);
+        Ok((Visit { operation, caller, signature, folder_url }, rewritten))
     });
     let (visit, rewritten) = match found {
         Ok((visit, rewritten)) => (Ok(visit), rewritten),
@@ -136,6 +142,7 @@ fn translate(
     };
     let key = match rest {
         Some(rest) if scope.is_folder() && !has_dot_segment(rest) => format!("{}{rest}", scope.key),
+        None if scope.is_folder() => scope.key.clone(),
         // Any other name is refused, so that nobody can offer the file under a misleading name.
         _ if !scope.is_folder() && rest.is_none_or(|name| name == last_segment(&scope.key)) => {
             scope.key.clone()
@@ -148,7 +155,10 @@ fn translate(
     }
     let prefix = encode(&key, Slash::Encode);
     if method == Method::Get && sent.has_query("zip") {
-        return Ok((Operation::GetBucketArchive, format!("/{bucket}?archive=zip&prefix={prefix}")));
+        return Ok((
+            Operation::GetBucketArchive,
+            format!("/{bucket}?archive=zip&delimiter=%2F&prefix={prefix}"),
+        ));
     }
     let mut listing = format!("/{bucket}?list-type=2&delimiter=%2F&prefix={prefix}");
     if let Some(after) = sent.query("after") {
@@ -167,7 +177,7 @@ pub(super) fn refuse<'a>(context: &RequestContext<'_>, head: &Head, error: S3Err
 pub(super) fn finish<'a>(context: &RequestContext<'_>, key: &str, outcome: Outcome<'a>) -> Outcome<'a> {
     let Outcome { operation, result, permit, sender } = outcome;
     let mut response = match result {
-        Ok(response) if key.is_empty() => response,
+        Ok(response) if key.is_empty() || response.head.status() == 302 => response,
         Ok(response) => of_object(response, key),
         Err(error) => page::of_error(context, &error),
     };
@@ -178,8 +188,9 @@ pub(super) fn finish<'a>(context: &RequestContext<'_>, key: &str, outcome: Outco
     Outcome { operation, result: Ok(response), permit, sender }
 }
 
-/// Removes the object's own rules for caches, and adds its file name and the sandbox.
+/// Removes the object's own rules for caches, and adds its character set, its file name and the sandbox.
 fn of_object(mut response: Response, key: &str) -> Response {
+    charset::add(&mut response);
     let head = &mut response.head;
     for name in ["Cache-Control", "Expires", "Content-Security-Policy"] {
         while head.remove(name).is_some() {}

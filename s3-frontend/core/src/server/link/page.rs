@@ -1,20 +1,19 @@
 //! The HTML pages of links: the content of a folder, and errors.
 //!
-//! What must hold: names appear only as escaped text and in percent-encoded relative URLs. So a page contains
-//! neither the link's secret nor the path above the shared folder, and works below any path of a proxy.
+//! What must hold:
+//! - Names appear only as escaped text and in percent-encoded relative URLs. So a page contains neither the link's
+//!   secret nor the path above the shared folder, and works below any path of a proxy.
+//! - The URL of the next page names the last entry that this page shows, and no hidden key.
 
+use super::listing::Listing;
 use crate::protocol::date;
 use crate::protocol::http::response::ResponseHead;
 use crate::protocol::http::target::{Slash, encode};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::xml::writer::XmlWriter;
-use crate::server::access::bucket::BucketAccess;
-use crate::server::authorize::Subject;
-use crate::server::call::{Call, NewValues};
+use crate::server::call::Call;
 use crate::server::response::{RequestContext, Response, error_head};
-use buckets_engine::api::{ListEntry, ListRequest};
-use buckets_identity::link::has_dot_segment;
-use buckets_policy::Action;
+use buckets_engine::api::ListEntry;
 
 /// The maximum number of files and subfolders on one page.
 const ENTRIES_MAX: usize = 200;
@@ -30,19 +29,8 @@ const START: &str = "<!DOCTYPE html>\n<html lang=\"en\"><meta charset=\"utf-8\">
 /// Answers the listing request of a folder's link with one page of the folder.
 pub(in crate::server) async fn of_folder(call: &Call<'_>) -> S3Result<Response> {
     let scope = call.link().ok_or(Code::AccessDenied)?;
-    let bucket = call.allowed_bucket()?;
     let prefix = call.query("prefix").unwrap_or_default();
-    let depends_on_objects = call.depends_on_objects(&bucket);
-    let request = ListRequest {
-        prefix: prefix.to_owned(),
-        delimiter: Some("/".to_owned()),
-        after: call.query("start-after").map(str::to_owned),
-        with_acls: depends_on_objects,
-        with_metadata: depends_on_objects,
-        max_keys: ENTRIES_MAX,
-        ..ListRequest::default()
-    };
-    let listed = call.allowed_store()?.list(call.bucket(), request).await?;
+    let mut listing = Listing::new(call, prefix, call.query("start-after"))?;
 
     let title = prefix.rsplit('/').find(|name| !name.is_empty()).unwrap_or("Shared files");
     let mut html = start(title);
@@ -53,17 +41,15 @@ pub(in crate::server) async fn of_folder(call: &Call<'_>) -> S3Result<Response> 
     anchor(&mut html, "?zip", "Download as zip");
     html.close("nav");
     html.open("ul");
-    let mut is_empty = true;
-    for entry in &listed.entries {
+    let mut last_name = None;
+    let mut next = listing.next_entry().await?;
+    for _ in 0..ENTRIES_MAX {
+        let Some(entry) = &next else { break };
         let key: &str = match entry {
             ListEntry::Object(object) => &object.key,
             ListEntry::Prefix(folder) => folder,
         };
-        let name = key.strip_prefix(prefix).unwrap_or_default();
-        if name.is_empty() || has_dot_segment(name) || !is_readable(call, &bucket, entry).await? {
-            continue;
-        }
-        is_empty = false;
+        let name = &key[prefix.len()..];
         html.open("li");
         anchor(&mut html, &format!("./{}", encode(name, Slash::Keep)), name);
         if let ListEntry::Object(object) = entry {
@@ -72,31 +58,20 @@ pub(in crate::server) async fn of_folder(call: &Call<'_>) -> S3Result<Response> 
             html.text("small", &format!("{}, {day}", size_text(object.size)));
         }
         html.close("li");
-        call.env.yield_if_needed().await;
+        last_name = Some(name.to_owned());
+        next = listing.next_entry().await?;
     }
     html.close("ul");
-    if let Some(after) = listed.next.as_deref().and_then(|next| next.strip_prefix(prefix)) {
-        html.open("nav");
-        anchor(&mut html, &format!("?after={}", encode(after, Slash::Encode)), "Next page");
-        html.close("nav");
-    } else if is_empty {
-        html.text("p", "There are no files here.");
+    match last_name {
+        None => html.text("p", "There are no files here."),
+        Some(name) if next.is_some() => {
+            html.open("nav");
+            anchor(&mut html, &format!("?after={}", encode(&name, Slash::Encode)), "Next page");
+            html.close("nav");
+        }
+        Some(_) => {}
     }
     Ok(respond(call.start_response(200), html))
-}
-
-/// Whether the link may read a listed object, or list a listed subfolder.
-async fn is_readable(call: &Call<'_>, bucket: &BucketAccess, entry: &ListEntry) -> S3Result<bool> {
-    match entry {
-        ListEntry::Object(object) => call.is_allowed_on_listed(Action::GetObject, bucket, object).await,
-        ListEntry::Prefix(folder) => {
-            let values = NewValues { listed_key: Some(folder.clone()), ..NewValues::default() };
-            let subject = Subject { bucket: call.bucket(), key: folder, version: None, is_new: false };
-            let decided =
-                call.with_values(&values).simulate(Action::ListBucket, subject, Some(bucket)).await?;
-            Ok(decided.decision.is_allowed())
-        }
-    }
 }
 
 /// Returns the page for an error. The error's own message is not shown, because it may name users and keys.

@@ -111,6 +111,8 @@ fn shown(name: &str, value: &str) -> String {
         && !HARMLESS_ENDS.iter().any(|end| name.ends_with(end));
     let text = match name.as_str() {
         "authorization" => without_keys(value),
+        // The redirect that adds the last slash to the URL of a link contains the link's secret.
+        "location" if value.starts_with("./") => None,
         _ if is_secret || has_secret_parameter(value) || is_credential(value) => None,
         _ => Some(value.to_owned()),
     };

@@ -3,8 +3,10 @@
 
 use crate::protocol::http::target::{Slash, encode};
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
+use crate::server::access::bucket::BucketAccess;
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
+use crate::server::link::listing::Listing;
 use crate::server::response::{Response, ResponseBody, StreamedBody};
 use crate::server::streams::receiver::{CheckedObject, Receiver};
 use crate::server::streams::tar::TarFile;
@@ -73,7 +75,8 @@ async fn zip(call: &Call<'_>, receiver: Receiver) -> S3Result<Response> {
     Ok(Response { head, body: ResponseBody::Streamed(StreamedBody::Zip(Box::new(archive))) })
 }
 
-/// Calls `add` for each object below the request's prefix. Fails if the caller may not read one of the objects.
+/// Calls `add` for each object below the request's prefix. Fails if the caller may not read one of the objects,
+/// except that a link gets the objects that its pages show.
 /// `add` gets a `CheckedObject` if the permission depended on the object's tags or ACL.
 async fn for_each_readable(
     call: &Call<'_>,
@@ -82,6 +85,22 @@ async fn for_each_readable(
     let bucket = call.allowed_bucket()?;
     let depends_on_objects = call.depends_on_objects(&bucket);
     let prefix = call.query("prefix").unwrap_or_default();
+    if call.link().is_some() {
+        let mut listing = Listing::new(call, prefix, None)?;
+        while let Some(object) = listing.next_object().await? {
+            if !depends_on_objects {
+                add(&object, None)?;
+                continue;
+            }
+            match check_present(call, &bucket, &object.key).await {
+                Ok(Some(checked)) => add(&object, Some(checked))?,
+                Err(error) if error.code != Code::AccessDenied => return Err(error),
+                // The object was deleted or closed after it was listed.
+                Ok(None) | Err(_) => {}
+            }
+        }
+        return Ok(());
+    }
     let mut after = None;
     loop {
         let request =
@@ -89,17 +108,12 @@ async fn for_each_readable(
         let page = call.allowed_store()?.list(call.bucket(), request).await?;
         for entry in page.entries {
             let ListEntry::Object(object) = entry else { continue };
-            let subject = Subject { bucket: call.bucket(), key: &object.key, version: None, is_new: false };
-            let mut checked = None;
-            if depends_on_objects {
-                // Skips an object that was deleted after it was listed.
-                let Some(found) = call.existing_object(&bucket, subject).await? else { continue };
-                call.about(&found.headers).check(Action::GetObject, subject).await?;
-                checked = Some(CheckedObject::from_info(&found));
-            } else {
-                call.check(Action::GetObject, subject).await?;
+            if !depends_on_objects {
+                call.check(Action::GetObject, subject(call, &object.key)).await?;
+                add(&object, None)?;
+            } else if let Some(checked) = check_present(call, &bucket, &object.key).await? {
+                add(&object, Some(checked))?;
             }
-            add(&object, checked)?;
             call.env.yield_if_needed().await;
         }
         after = page.next;
@@ -107,4 +121,16 @@ async fn for_each_readable(
             return Ok(());
         }
     }
+}
+
+/// Fails unless the caller may read the object `key` with its present tags and ACL. Returns `None` if the object
+/// has been deleted.
+async fn check_present(call: &Call<'_>, bucket: &BucketAccess, key: &str) -> S3Result<Option<CheckedObject>> {
+    let Some(found) = call.existing_object(bucket, subject(call, key)).await? else { return Ok(None) };
+    call.about(&found.headers).check(Action::GetObject, subject(call, key)).await?;
+    Ok(Some(CheckedObject::from_info(&found)))
+}
+
+fn subject<'a>(call: &Call<'a>, key: &'a str) -> Subject<'a> {
+    Subject { bucket: call.bucket(), key, version: None, is_new: false }
 }

@@ -119,6 +119,7 @@ fn describe(call: &Call<'_>, name: &str, link: Link, status: LinkStatus) -> Link
         is_orphaned: status.is_orphaned,
         is_suspended: link.is_suspended,
         shares_one_content: link.content.is_some(),
+        public_url: call.options.public_url.clone(),
         is_of_session: link.is_of_session,
         created_unix_ms: link.created_unix_ms,
         expires_unix_ms: link.expires_unix_ms,

@@ -1,7 +1,7 @@
-//! The variables about browsers: the allowed origins, and the console's address and sessions.
+//! The variables about browsers: the allowed origins, the address of links, and the console's address and sessions.
 
 use super::{ORIGINS, duration};
-use crate::config::NodeConfig;
+use crate::config::{NodeConfig, PublicUrl};
 use crate::minio_cli::environment::Environment;
 use crate::minio_cli::error::ServerError;
 use buckets_s3_core::server::Compatibility;
@@ -9,6 +9,7 @@ use buckets_text::HttpUrl;
 use std::time::Duration;
 
 const URL: &str = "MINIO_BROWSER_REDIRECT_URL";
+const SERVER_URL: &str = "MINIO_SERVER_URL";
 const SESSION: &str = "MINIO_BROWSER_SESSION_DURATION";
 /// The session duration that the console requests.
 const SESSION_DURATION: Duration = Duration::from_secs(12 * 3600);
@@ -26,6 +27,13 @@ pub(super) fn apply(
             warnings.push(format!(
                 "{ORIGINS}: `{origin}` allows nothing; write an origin with its scheme and without a path, such as https://app.example.com"
             ));
+        }
+    }
+    if let Some(url) = environment.text(SERVER_URL) {
+        match PublicUrl::parse(&url) {
+            Some(url) => config.public_url = config.public_url.take().or(Some(url)),
+            None => warnings
+                .push(format!("{SERVER_URL} is ignored: it must be a URL such as https://s3.example.com")),
         }
     }
     if !config.console {

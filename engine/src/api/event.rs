@@ -1,10 +1,28 @@
 //! Events on the objects of buckets that have notifications.
 
-use super::{DocumentId, ObjectHeaders, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING};
+use super::{
+    DocumentId, ObjectHeaders, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING, VersionId,
+};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+
+/// An object or a version that a lifecycle rule has deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiration {
+    /// The bucket that has the rule.
+    pub bucket: BucketId,
+    /// The object's key.
+    pub key: String,
+    /// The version that was removed, or the delete marker that was added. `None` in a bucket without versions.
+    pub version: Option<VersionId>,
+}
+
+/// Receives the expirations of one proposal, and whether the proposal is known to be committed. A proposal whose
+/// leader has failed may still be committed by the next leader.
+pub type ReportExpirations = Rc<dyn Fn(&[Expiration], bool)>;
 
 /// The operation that wrote a new version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Callbacks that the front end and the program provide to the engine. They are installed after a core has
 //! started.
 
-use crate::api::EventHandler;
+use crate::api::{EventHandler, ReportExpirations};
 use crate::stats::activity::{CountActivity, ProfileCpu, ReadTrace};
 use crate::stats::figures::CollectFigures;
 use crate::stats::report::CheckSpace;
@@ -12,6 +12,7 @@ use std::rc::Rc;
 pub(crate) struct Hooks {
     /// Delivers events.
     pub(crate) event_handler: RefCell<Option<Rc<dyn EventHandler>>>,
+    pub(crate) expirations: RefCell<Option<ReportExpirations>>,
     pub(crate) is_site_confirmed: RefCell<Option<Box<dyn Fn() -> bool>>>,
     pub(crate) check_space: Cell<Option<CheckSpace>>,
     pub(crate) activity: RefCell<Option<CountActivity>>,

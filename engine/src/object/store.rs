@@ -4,7 +4,7 @@
 //! An `async fn` is compiled again, with all that it awaits, in each crate that awaits it. To avoid that
 //! cost, large operations await a boxed future, which is compiled only in this crate.
 
-use crate::api::{EventHandler, Gateway, ObjectError, ReadNeeds};
+use crate::api::{EventHandler, Gateway, ObjectError, ReadNeeds, ReportExpirations};
 use crate::core::{Core, Next};
 use crate::net::message::Refusal;
 use crate::stats::activity::CountActivity;
@@ -124,6 +124,11 @@ impl Store {
     /// Sets the handler that delivers notification events for the partitions that this core leads.
     pub fn handle_events(&self, handler: Rc<dyn EventHandler>) {
         self.core.hooks.event_handler.replace(Some(handler));
+    }
+
+    /// Sets the callback that learns what lifecycle rules delete in the partitions that this core leads.
+    pub fn report_expirations_to(&self, report: ReportExpirations) {
+        self.core.hooks.expirations.replace(Some(report));
     }
 
     /// Sets the callback that counts the client requests on this core.

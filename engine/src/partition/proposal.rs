@@ -4,8 +4,8 @@ use super::events::{Notification, encode as encode_event};
 use super::lock_clock;
 use super::scan::read_row;
 use crate::api::{
-    BucketSettings, Event, EventDetails, ObjectError, OrderKind, Requester, SiteChange, queue_of_site,
-    queue_to_compare,
+    BucketSettings, Event, EventDetails, Expiration, ObjectError, OrderKind, Requester, SiteChange,
+    queue_of_site, queue_to_compare,
 };
 use crate::core::Core;
 use crate::core::invariants::{Violation, expect_stored, require};
@@ -51,6 +51,8 @@ pub(super) struct Proposal {
     sums: BTreeMap<Bytes, [i64; 2]>,
     /// The events of buckets that have notifications. Their numbers are assigned in `commit`.
     events: Vec<Event>,
+    /// What lifecycle rules delete in this batch, if the front end has asked for reports of that.
+    pub(super) expirations: Vec<Expiration>,
     /// The changes to queue for other sites. Each entry is the site number, whether the change names a whole
     /// bucket instead of a key, and the value of the queue row.
     for_sites: Vec<(u8, bool, Bytes)>,
@@ -291,6 +293,7 @@ impl Proposal {
             usage,
             sums: other_sums,
             events,
+            expirations,
             for_sites,
             adds_all_events,
             released,
@@ -394,6 +397,11 @@ impl Proposal {
         // The queued rows are counted even if the proposal failed, because it may still have been committed.
         for (work, rows) in queued {
             core.partitions.events.added(group, &work, rows, core.env.now());
+        }
+        if !expirations.is_empty()
+            && let Some(report) = &*core.hooks.expirations.borrow()
+        {
+            report(&expirations, proposed.is_ok());
         }
         proposed?;
         if removes_damage {

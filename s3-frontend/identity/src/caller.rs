@@ -573,6 +573,12 @@ impl Caller {
         }
     }
 
+    /// Returns the caller's access key if that key is long-lived, or else the long-lived key from which the caller's
+    /// session descends. Returns `None` for a session that began at an identity provider.
+    pub fn long_lived_key(&self) -> Option<&str> {
+        self.lineage.parent_key.as_deref()
+    }
+
     /// Whether two callers with the same access key also have the same secret key.
     pub fn has_same_secret_key(&self, other: &Caller) -> bool {
         self.lineage.parent_version == other.lineage.parent_version

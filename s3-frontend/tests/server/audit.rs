@@ -10,7 +10,10 @@ use serde_json::{Value, json};
 use std::rc::Rc;
 
 /// Runs `test` against a server with an audit log.
-fn with_audit_log<F: Future<Output = ()>>(scope: AuditScope, test: impl Fn(Fixture, Rc<AuditEntries>) -> F) {
+pub fn with_audit_log<F: Future<Output = ()>>(
+    scope: AuditScope,
+    test: impl Fn(Fixture, Rc<AuditEntries>) -> F,
+) {
     let (log, entries) = AuditLog::new(scope, "n1:9100", 1 << 20);
     let entries = Rc::new(entries);
     let options = Options { audit: Some(log), ..Options::default() };
@@ -18,7 +21,7 @@ fn with_audit_log<F: Future<Output = ()>>(scope: AuditScope, test: impl Fn(Fixtu
 }
 
 /// Returns the audit lines that were queued since the last call.
-fn lines(entries: &AuditEntries) -> Vec<Value> {
+pub fn lines(entries: &AuditEntries) -> Vec<Value> {
     let mut lines = Vec::new();
     while let Some(AuditEntry::Line(line)) = entries.next_queued() {
         assert!(line.ends_with(b"\n") && !line[..line.len() - 1].contains(&b'\n'));
@@ -34,7 +37,7 @@ fn last(entries: &AuditEntries) -> Value {
 }
 
 #[track_caller]
-fn assert_fields(line: &Value, expected: Value) {
+pub fn assert_fields(line: &Value, expected: Value) {
     for (name, value) in expected.as_object().unwrap() {
         assert_eq!(&line[name], value, "{name}: {line}");
     }

@@ -7,6 +7,7 @@ mod access;
 mod addressing;
 mod admin;
 mod audit;
+mod audit_objects;
 mod auth;
 mod batch;
 mod bodies;

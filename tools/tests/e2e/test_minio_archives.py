@@ -128,6 +128,7 @@ def test_the_audit_log_names_the_extracted_keys(node, audit):
     s3.create_bucket(Bucket="audited")
     s3.put_object(Bucket="audited", Key="files.tar", Body=archive(member("a"), member("b")), Metadata=METADATA)
     wait_until(lambda: {"extractedFiles": 2, "extractedKeys": ["a", "b"]} in [entry.get("details") for entry in audit[1]])
+    assert {entry["key"] for entry in audit[1] if entry.get("bucket") == "audited" and "partOf" in entry} == {"a", "b"}
 
 
 @pytest.mark.long

@@ -16,6 +16,7 @@
 mod bodies;
 mod decide;
 mod events;
+mod expirations;
 mod follow_ups;
 mod invariants;
 mod lags;
@@ -151,6 +152,7 @@ impl KeyTransaction<'_> {
         bodies::derive(self, proposal, &mut transition).await?;
         version_rows::derive(self, proposal, &transition);
         events::derive(self, proposal, settings, &transition);
+        expirations::derive(self, proposal, settings, &transition);
         lags::derive(self, proposal, settings, &transition).await?;
         follow_ups::derive(self, proposal, settings, &transition).await?;
         Ok(transition.steps.pop().and_then(|last| last.after).map(|version| version.manifest))

@@ -81,6 +81,8 @@ pub struct AuditNotes {
     pub only_reads: Cell<Option<bool>>,
     /// The sender and the key of a form upload, which are in its body instead of its head.
     pub(crate) form: RefCell<Option<FormSender>>,
+    /// The id of the batch job that sends the request. It is only set if there is an audit log.
+    pub(crate) job: RefCell<Option<String>>,
 }
 
 /// The signer of an upload form and the object key in the form. Also used for other requests whose effective
@@ -364,6 +366,7 @@ impl<'a> Call<'a> {
             caller: self.caller.clone(),
             token: self.header("x-amz-security-token").map(str::to_owned),
             bucket: bucket.map(with_block),
+            audit_read: None,
         }
     }
 

@@ -275,6 +275,7 @@ impl Server {
             let trace = shared.options.trace.clone();
             let env = shared.env.clone();
             shared.store.read_trace_with(Rc::new(move |query| trace.answer(query, &env)));
+            logs::audit::log_expirations(&shared);
         }
         if shared.options.serves != Serves::Metrics {
             logs::access_log::write_logs(&shared);

@@ -179,6 +179,9 @@ pub(super) async fn start(
         return Err(Code::InvalidRequest.with_message(why).into());
     }
     add(&call.store, &record).await?;
+    if let Some(Value::Object(details)) = &mut *call.notes.details.borrow_mut() {
+        details.insert("startedJob".to_owned(), json!(record.shown.id));
+    }
     Ok(record.into_job())
 }
 

@@ -26,6 +26,7 @@ use buckets_s3_core::protocol::s3::tags::Tags;
 use buckets_s3_core::server::access::bucket::BucketAccess;
 use buckets_s3_core::server::authorize::Subject;
 use buckets_s3_core::server::call::{Call, NewValues};
+use buckets_s3_core::server::logs::audit::ObjectLines;
 use buckets_s3_core::server::op::as_caller::InnerRequest;
 use buckets_s3_core::server::op::bucket_replication::add_targets;
 use buckets_s3_core::server::op::put_object::new_object;
@@ -152,8 +153,14 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
                 call.notes.only_reads.set(Some(true));
             }
             let (epoch, page) = compare(call, &bucket, range).await?;
+            let lines = if dry_run { None } else { ObjectLines::of_changes(call) };
             let undone = stream::iter(page.changes).map(async |changed| {
                 let error = undo(call, &bucket, epoch, &changed, dry_run).await.err();
+                if let Some(lines) = &lines {
+                    let is_added = changed.change == KeyChange::Added;
+                    let operation = if is_added { Operation::DeleteObject } else { Operation::PutObject };
+                    lines.add(operation, name, &changed.key, None, error.as_ref().map(|error| error.code));
+                }
                 ChangedKey {
                     error: error.map(|error| format!("{}: {}", error.code.name(), error.message)),
                     ..changed

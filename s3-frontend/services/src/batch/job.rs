@@ -51,7 +51,7 @@ impl<'a> Job<'a> {
         // is being paused. Later objects may already be done, and their results are recorded only together
         // with the result for this object.
         let waits = || goes_on() || shared.store.leads_root() && !shared.draining.get() && !self.has_ended();
-        let sender = JobSender::new(&record.access_key, &record.token, agent, &waits);
+        let sender = JobSender::new(&record.shown.id, &record.access_key, &record.token, agent, &waits);
         let sender = sender.connected(record.client, record.is_encrypted, record.tls_version.as_deref());
         let mut pause = FIRST_PAUSE;
         loop {

@@ -291,7 +291,9 @@ impl<'a> Scope<'a> {
     /// Reads a metadata file as the caller.
     pub(super) async fn read(&self, key: &str, purpose: Purpose) -> S3Result<File> {
         let open = async || self.as_caller().open(&self.bucket.name, key).await;
-        Box::pin(files::read(self.call, purpose, open)).await
+        let file = Box::pin(files::read(self.call, purpose, open)).await?;
+        self.call.audit_read(&self.bucket.name, key, None);
+        Ok(file)
     }
 
     /// Reads the metadata file of an entry, and verifies it against the hash in the entry.

@@ -4,6 +4,12 @@
 //! copied, and none of them carries signatures, session tokens or SSE-C keys. Clients that watch the live
 //! trace also get the other headers and parameters, with secrets redacted (`TracedHttp`).
 
+mod expirations;
+mod object_lines;
+
+pub(in crate::server) use expirations::log_expirations;
+pub use object_lines::ObjectLines;
+
 use super::traced_http::TracedHttp;
 use crate::protocol::date;
 use crate::protocol::http::head::{Head, Method};
@@ -39,6 +45,8 @@ pub struct Sender {
     details: Option<Value>,
     /// Whether the request only reads. If `None`, this is derived from the HTTP method.
     only_reads: Option<bool>,
+    /// The id of the batch job that has sent the request.
+    job: Option<String>,
 }
 
 impl Sender {
@@ -82,6 +90,7 @@ impl Sender {
             decided: notes.decided.get(),
             details: notes.details.take(),
             only_reads: notes.only_reads.get(),
+            job: notes.job.take(),
         }
     }
 }
@@ -112,6 +121,7 @@ struct Line<'a> {
     time: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     node: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
     request_id: &'a str,
     client: Option<std::net::SocketAddr>,
     /// How the request was authenticated.
@@ -122,7 +132,12 @@ struct Line<'a> {
     caller: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     access_key: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    job: Option<&'a str>,
     operation: &'static str,
+    /// The operation of the request, if the line is about one of the request's objects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    part_of: Option<&'static str>,
     #[serde(skip_serializing_if = "str::is_empty")]
     bucket: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -163,6 +178,12 @@ struct TracedLine<'a> {
 }
 
 impl Line<'_> {
+    fn add_to(&self, log: &AuditLog) {
+        let mut json = to_json(self);
+        json.push(b'\n');
+        log.push(json);
+    }
+
     /// Whether the request matches a trace filter. The filter's `text` must be in lower case.
     fn is_wanted(&self, TraceFilter { errors, slow_ms, bucket, operation, text }: &TraceFilter) -> bool {
         (!errors || self.status >= 400)
@@ -216,28 +237,23 @@ pub(super) fn log_response(
     let caller = sender.and_then(Sender::caller);
     let decided = sender.and_then(|sender| sender.decided);
     let form_key = sender.and_then(Sender::form_key);
+    let job = sender.and_then(|sender| sender.job.as_deref());
     let time = date::iso8601_millis(context.unix_ms);
     let line = Line {
         time: time.as_str(),
         node: log.map_or("", |log| &log.node),
         request_id: context.request_id,
         client: context.client,
-        auth: match sender {
-            None => "failed",
-            Some(Sender { caller: None, .. }) => "anonymous",
-            Some(Sender { caller: Some(caller), .. }) if caller.link.is_some() => "link",
-            Some(Sender { signature: Some(SignatureInfo { place: SignaturePlace::Query, .. }), .. }) => {
-                "presigned"
-            }
-            Some(_) => "signed",
-        },
+        auth: sender.map_or("failed", |sender| auth_of(caller, sender.signature)),
         account: caller.map(|caller| caller.identity.account.as_str()),
         caller: caller.map(|caller| caller.identity.arn.as_str()),
         access_key: match caller {
-            Some(caller) => Some(&caller.access_key),
+            Some(caller) => Some(access_key_of(caller, job)),
             None => ended.error.and_then(known_access_key),
         },
-        operation: if operation.is_for_catalog(ended.target.path()) { "Catalog" } else { operation.name() },
+        job,
+        operation: name_of(operation, ended.target),
+        part_of: None,
         bucket: cut(ended.resource.bucket()),
         key: cut(form_key.unwrap_or(ended.resource.key())),
         version: ended
@@ -259,9 +275,7 @@ pub(super) fn log_response(
         user_agent: head.header("user-agent").map(cut),
     };
     if let Some(log) = log {
-        let mut json = to_json(&line);
-        json.push(b'\n');
-        log.push(json);
+        line.add_to(log);
     }
     if let Some(trace) = trace {
         let waits = waits(ended.timings, ended.took);
@@ -304,9 +318,27 @@ pub(in crate::server) fn log_login(
         error: outcome.err().map(|error| error.code.name()),
         ..Line::default()
     };
-    let mut json = to_json(&line);
-    json.push(b'\n');
-    log.push(json);
+    line.add_to(log);
+}
+
+/// Returns how a request was authenticated, given that it was not refused.
+fn auth_of(caller: Option<&Caller>, signature: Option<SignatureInfo>) -> &'static str {
+    match (caller, signature) {
+        (None, _) => "anonymous",
+        (Some(caller), _) if caller.link.is_some() => "link",
+        (_, Some(SignatureInfo { place: SignaturePlace::Query, .. })) => "presigned",
+        _ => "signed",
+    }
+}
+
+/// Returns the access key that a line names. A job has a session of its own, which nobody would search for, so its
+/// lines name the key that has started the job.
+fn access_key_of<'a>(caller: &'a Caller, job: Option<&str>) -> &'a str {
+    job.and(caller.long_lived_key()).unwrap_or(&caller.access_key)
+}
+
+fn name_of(operation: Operation, target: &Target) -> &'static str {
+    if operation.is_for_catalog(target.path()) { "Catalog" } else { operation.name() }
 }
 
 fn to_json(line: &impl Serialize) -> Vec<u8> {

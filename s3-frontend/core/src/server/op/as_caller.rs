@@ -121,6 +121,7 @@ impl<'a> InnerRequest<'a> {
 
 /// The user who started a job, and the connection that the user came from.
 pub struct JobSender<'a> {
+    id: &'a str,
     access_key: &'a str,
     token: &'a str,
     user_agent: String,
@@ -132,15 +133,16 @@ pub struct JobSender<'a> {
 }
 
 impl<'a> JobSender<'a> {
-    /// Creates a sender with the temporary credentials `access_key` and `token`. `user_agent` names the job
-    /// in the logs.
+    /// Creates the sender of the job `id`, with the temporary credentials `access_key` and `token`.
     pub fn new(
+        id: &'a str,
         access_key: &'a str,
         token: &'a str,
         user_agent: String,
         goes_on: &'a dyn Fn() -> bool,
     ) -> JobSender<'a> {
         JobSender {
+            id,
             access_key,
             token,
             user_agent,
@@ -372,6 +374,7 @@ impl<'a> AsCaller<'a> {
                         permit
                     }
                 };
+                state.notes.job.replace(shared.options.audit.is_some().then(|| job.id.to_owned()));
                 request_id = format!("{:016X}", shared.next_request_number());
                 context = context_of_job(shared, job, &request_id, &buffer);
                 let place = SignaturePlace::Header;

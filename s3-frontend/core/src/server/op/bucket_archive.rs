@@ -7,6 +7,7 @@ use crate::server::access::bucket::BucketAccess;
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
 use crate::server::link::listing::Listing;
+use crate::server::logs::audit::ObjectLines;
 use crate::server::response::{Response, ResponseBody, StreamedBody};
 use crate::server::streams::receiver::{CheckedObject, Receiver};
 use crate::server::streams::tar::TarFile;
@@ -26,7 +27,11 @@ pub(crate) async fn get_bucket_archive(call: &Call<'_>) -> S3Result<Response> {
         let message = "Archives need a signature of version 4, because version 2 does not sign the prefix.";
         return Err(Code::InvalidRequest.with_message(message));
     }
-    let receiver = call.receiver(Some(call.allowed_bucket()?.info.clone()));
+    let mut receiver = call.receiver(Some(call.allowed_bucket()?.info.clone()));
+    if let Some(lines) = ObjectLines::of_reads(call) {
+        receiver.audit_read =
+            Some(Box::new(move |bucket, key, version| lines.add_read(bucket, key, version)));
+    }
     // Boxed to keep the futures of other operations small.
     if format == "zip" { Box::pin(zip(call, receiver)).await } else { Box::pin(tar(call, receiver)).await }
 }

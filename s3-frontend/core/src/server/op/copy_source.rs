@@ -112,7 +112,10 @@ impl CopySource {
         }
         let conditions = Conditions::of_copy_source(call.head, call.context.unix_seconds());
         match conditions.evaluate(&info.etag, info.modified_unix_ms) {
-            ConditionResult::Met => Ok(object),
+            ConditionResult::Met => {
+                call.audit_read(&self.bucket, &self.key, info.version);
+                Ok(object)
+            }
             // `NotModified` lets the client of a GET use its cached object. A copy has no such fallback, so
             // `NotModified` is a failure too.
             ConditionResult::NotModified(condition) | ConditionResult::Failed(condition) => {

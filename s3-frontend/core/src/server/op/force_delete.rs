@@ -11,8 +11,10 @@ use crate::protocol::s3::auth;
 use crate::protocol::s3::boolean::is_true;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::request_headers::FORCE_DELETE;
+use crate::protocol::s3::route::Operation;
 use crate::server::authorize::Subject;
 use crate::server::call::Call;
+use crate::server::logs::audit::ObjectLines;
 use crate::server::logs::requester::requester;
 use crate::server::op::write_condition;
 use buckets_engine::api::{Deletion, ListEntry, ListRequest, VersionId, Versioning, WriteCondition};
@@ -74,6 +76,7 @@ pub(super) async fn delete_all(call: &Call<'_>) -> S3Result<()> {
     }
     call.note_details(|| json!({ "forceDelete": { "versions": versions.len() } }));
     let store = call.allowed_store()?;
+    let lines = ObjectLines::of_changes(call);
     for batch in versions.rchunks(DELETE_KEYS_MAX) {
         let deletions = batch.iter().rev().map(|(key, version)| Deletion {
             key: key.clone(),
@@ -81,9 +84,16 @@ pub(super) async fn delete_all(call: &Call<'_>) -> S3Result<()> {
             condition: WriteCondition::Always,
             bypasses_governance: false,
         });
-        for deleted in store.delete_many(call.bucket(), deletions.collect(), requester(call)).await {
-            deleted?;
+        let results = store.delete_many(call.bucket(), deletions.collect(), requester(call)).await;
+        let errors: Vec<_> = results.into_iter().map(|deleted| deleted.err().map(S3Error::from)).collect();
+        if let Some(lines) = &lines {
+            for ((key, version), error) in batch.iter().rev().zip(&errors) {
+                let code = error.as_ref().map(|error| error.code);
+                lines.add(Operation::DeleteObject, call.bucket(), key, Some(*version), code);
+                call.env.yield_if_needed().await;
+            }
         }
+        errors.into_iter().flatten().next().map_or(Ok(()), Err)?;
     }
     Ok(())
 }

@@ -14,9 +14,11 @@ use crate::protocol::s3::names::check_key;
 use crate::protocol::s3::object_headers::{
     AUTO_EXTRACT, REPLICATION_STATUS, USER_METADATA, refuse_write_offset,
 };
+use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::{auth, checksum};
 use crate::server::admission::Reserved;
 use crate::server::call::{Call, SignaturePlace};
+use crate::server::logs::audit::ObjectLines;
 use crate::server::op::as_caller::InnerRequest;
 use crate::server::op::put_object::new_object;
 use crate::server::op::tar_reader::{Member, TarReader, invalid};
@@ -46,7 +48,7 @@ const MEMORY_WAIT_MAX: Duration = Duration::from_secs(30);
 /// share.
 const BYTES_PER_SECOND_MIN: u64 = 1 << 20;
 const GRACE: Duration = Duration::from_secs(5);
-/// The maximum number of extracted keys that are listed in the audit log, the same as for DeleteObjects.
+/// The maximum number of extracted keys in the audit log's line for the whole archive.
 const LOGGED_KEYS_MAX: usize = 1000;
 
 /// Prefixes of the request headers that apply to every file in the archive.
@@ -243,8 +245,14 @@ impl File {
     }
 
     async fn store(&self, call: &Call<'_>, content: &mut dyn BodySource) -> S3Result<()> {
-        self.put(call, async |put| put.store_body(Created::Put, Some(self.size), content).await.map(drop))
-            .await
+        let stored =
+            self.put(call, async |put| put.store_body(Created::Put, Some(self.size), content).await).await;
+        if let Some(lines) = ObjectLines::of_changes(call) {
+            let version = stored.as_ref().ok().and_then(|stored| stored.version);
+            let error = stored.as_ref().err().map(|error| error.code);
+            lines.add(Operation::PutObject, call.bucket(), &self.key, version, error);
+        }
+        stored.map(drop)
     }
 }
 

@@ -7,7 +7,7 @@
 use crate::protocol::s3::object_headers::header_of;
 use crate::server::Shared;
 use crate::server::link_creator;
-use buckets_engine::api::{ACL, BucketInfo, ObjectError, ObjectInfo};
+use buckets_engine::api::{ACL, BucketInfo, ObjectError, ObjectInfo, VersionId};
 use buckets_engine::object::store::Store;
 use buckets_identity::{Caller, PublicAccessBlock};
 use std::rc::Rc;
@@ -19,7 +19,12 @@ pub struct Receiver {
     pub(in crate::server) token: Option<String>,
     /// The bucket that the response concerns, and the public access block of the bucket's owner.
     pub(in crate::server) bucket: Option<(Arc<BucketInfo>, PublicAccessBlock)>,
+    /// Set for an archive if the audit log records reads.
+    pub(in crate::server) audit_read: Option<AuditRead>,
 }
+
+/// Adds a read to the audit log, given the object's bucket, key and version.
+pub(in crate::server) type AuditRead = Box<dyn Fn(&str, &str, Option<VersionId>)>;
 
 impl Receiver {
     /// Returns the bucket's name, or an empty string if the response concerns no bucket.
@@ -31,6 +36,14 @@ impl Receiver {
     /// the same name.
     pub(crate) fn store(&self, shared: &Shared) -> Store {
         self.bucket.as_ref().map_or_else(|| shared.store.clone(), |(bucket, _)| shared.store.only(bucket.id))
+    }
+
+    /// Must be called before the first byte of an object is sent, so that the audit log also names the objects of
+    /// a download that is broken off.
+    pub(crate) fn note_read(&self, key: &str, object: &ObjectInfo) {
+        if let Some(audit_read) = &self.audit_read {
+            audit_read(self.bucket_name(), key, object.version);
+        }
     }
 
     /// Fails if the permissions may have changed, or if the bucket was deleted or replaced by another with

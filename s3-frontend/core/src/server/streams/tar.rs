@@ -101,6 +101,7 @@ impl TarFile {
             if size != object.info().size {
                 self.report.add(&key, "it has content, but its name ends with a slash");
             }
+            self.receiver.note_read(&key, object.info());
             // Make the name relative, because some programs extract an absolute name to that absolute path.
             let name = if key.starts_with('/') { format!(".{key}") } else { key };
             let headers = headers(&name, size, object.info().modified_unix_ms / 1000);

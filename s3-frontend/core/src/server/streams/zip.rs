@@ -242,6 +242,7 @@ impl ZipStream {
         if entry.left_out.is_some() {
             return Ok(skipped);
         }
+        self.receiver.note_read(&key, info);
         entry.member = Member { offset, size, crc32: 0, modified_unix_s: seconds(info.modified_unix_ms) };
         entry.member.write_local_header(&member_name(&self.name, &entry.path), out);
         self.body = Some(object.read(0..size));

@@ -151,6 +151,7 @@ async fn listed_body(call: &Call<'_>) -> AdminResult<Response> {
     let size = object.info().size;
     let offset = call.query(api::OFFSET).map_or(Some(0), |text| text.parse::<u64>().ok());
     let offset = offset.filter(|offset| *offset < size).ok_or_else(|| invalid(api::OFFSET))?;
+    call.audit_read(&bucket.name, key(call)?, Some(id));
     let length = size - offset;
     let mut blocks = object.read(offset..size);
     // The first block is read before the response starts, while an error can still be reported.
@@ -166,6 +167,9 @@ async fn newest(call: &Call<'_>) -> AdminResult<Response> {
     let found = Box::pin(call.store.open_newest_for_backup(&bucket, key(call)?)).await?;
     let (version, object) = found.ok_or(ObjectError::NoSuchKey)?;
     let object = if call.query(api::PART) == Some(api::NO_BODY) { None } else { object };
+    if object.is_some() {
+        call.audit_read(&bucket.name, &version.key, Some(version.id));
+    }
     let page = version.encode();
     let first = [&(page.len() as u32).to_le_bytes()[..], &page].concat();
     let size = object.as_ref().map_or(0, |object| object.info().size);

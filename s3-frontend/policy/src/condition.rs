@@ -128,14 +128,18 @@ impl Condition {
 
     /// Whether the condition tests one of these condition keys, or refers to one in a variable.
     pub(crate) fn uses(&self, names: &[KeyName]) -> bool {
-        let in_values = match &self.values {
+        names.contains(&self.key.name) || self.has_variable_of(names)
+    }
+
+    /// Whether a variable in the condition's values refers to one of these condition keys.
+    pub(crate) fn has_variable_of(&self, names: &[KeyName]) -> bool {
+        match &self.values {
             Values::Texts(texts) | Values::TextsIgnoringCase(texts) => {
                 texts.iter().any(|text| text.uses(names))
             }
             Values::Arns(arns) => arns.iter().any(|arn| arn.uses(names)),
             _ => false,
-        };
-        names.contains(&self.key.name) || in_values
+        }
     }
 
     /// Returns the condition keys of the variables in the condition's values that have no default.

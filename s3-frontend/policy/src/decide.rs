@@ -37,6 +37,17 @@ impl Policies<'_> {
         self.all().any(Document::uses_new_object)
     }
 
+    /// Whether a decision needs the tags of the bucket.
+    pub fn uses_bucket_tags(&self) -> bool {
+        self.all().any(Document::uses_bucket_tags)
+    }
+
+    /// Whether a statement denies `action`, for whichever principals, resources and conditions.
+    pub fn may_deny(&self, action: Action) -> bool {
+        let mut statements = self.all().flat_map(|document| &document.statements);
+        statements.any(|one| !one.is_allow && one.actions.contains(action))
+    }
+
     /// Whether any of the policies [tests the connection](Document::tests_connection).
     pub fn test_connection(&self) -> bool {
         self.all().any(Document::tests_connection)

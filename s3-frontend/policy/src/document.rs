@@ -1,7 +1,6 @@
 //! A policy document.
 
 use crate::action::{Action, ActionSet};
-use crate::condition::Condition;
 use crate::error::{PolicyError, Problem};
 use crate::json::Json;
 use crate::key::KeyName;
@@ -24,6 +23,7 @@ pub struct Document {
     pub(crate) is_trust: bool,
     uses_existing_tags: bool,
     uses_new_object: bool,
+    uses_bucket_tags: bool,
 }
 
 /// The result of evaluating one document for a request: the numbers of the denying and allowing statements,
@@ -74,6 +74,7 @@ impl Document {
         let uses = |names: &[KeyName]| statements.iter().any(|statement| statement.uses(names));
         let uses_existing_tags = uses(&[KeyName::S3ExistingObjectTag]);
         let uses_new_object = uses(&KeyName::OF_NEW_OBJECT);
+        let uses_bucket_tags = uses(&KeyName::OF_BUCKET_TAGS);
         Ok(Document {
             text: json.into(),
             former_text: None,
@@ -82,6 +83,7 @@ impl Document {
             is_trust: kind == PolicyKind::Trust,
             uses_existing_tags,
             uses_new_object,
+            uses_bucket_tags,
         })
     }
 
@@ -153,39 +155,20 @@ impl Document {
         tags: impl Fn(&str) -> Option<&'t str>,
         other_tags: impl Fn(&str) -> Option<&'t str>,
     ) -> bool {
-        self.uses_existing_tags && self.may_favour(KeyName::S3ExistingObjectTag, tags, other_tags)
+        let may_favour = |one: &Statement| one.may_favour(KeyName::S3ExistingObjectTag, &tags, &other_tags);
+        self.uses_existing_tags && self.statements.iter().any(may_favour)
     }
 
-    /// Whether the document may allow more in a bucket once policies no longer see the bucket's tags, which
+    /// Whether the document may allow more in a bucket once its grants no longer see the bucket's tags, which
     /// `tags` looks up. The result errs towards true, like the result of [`Document::may_allow_more_with`].
     pub fn may_allow_more_without_bucket_tags<'t>(&self, tags: impl Fn(&str) -> Option<&'t str>) -> bool {
-        let names = [KeyName::AwsResourceTag, KeyName::S3BucketTag];
-        names.into_iter().any(|name| self.may_favour(name, |_| None, &tags))
+        let mut grants = self.statements.iter().filter(|one| one.is_allow);
+        grants.any(|one| KeyName::OF_BUCKET_TAGS.into_iter().any(|name| one.may_favour(name, |_| None, &tags)))
     }
 
-    /// Whether the document may allow more if the condition key `name` has the values `tags` than if it has
-    /// the values `other_tags`.
-    fn may_favour<'t>(
-        &self,
-        name: KeyName,
-        tags: impl Fn(&str) -> Option<&'t str>,
-        other_tags: impl Fn(&str) -> Option<&'t str>,
-    ) -> bool {
-        if self.text.to_ascii_lowercase().contains(&format!("${{{}", name.text().to_ascii_lowercase())) {
-            // The tag is used as a variable, so its effect depends on the request.
-            return true;
-        }
-        self.statements.iter().any(|statement| {
-            let on_tags = |condition: &&Condition| condition.key.name == name;
-            statement.conditions.iter().filter(on_tags).any(|condition| {
-                let value = tags(&condition.key.detail);
-                let other_value = other_tags(&condition.key.detail);
-                // A condition favours the requester if it holds in an Allow, or fails in a Deny.
-                let favours =
-                    |value| condition.holds_for_text(value).map(|holds| holds == statement.is_allow);
-                value != other_value && favours(value) != Some(false) && favours(other_value) != Some(true)
-            })
-        })
+    /// Whether a decision needs the tags of the bucket.
+    pub(crate) fn uses_bucket_tags(&self) -> bool {
+        self.uses_bucket_tags
     }
 
     /// Whether a decision needs the attributes of a new object ([`KeyName::OF_NEW_OBJECT`]).

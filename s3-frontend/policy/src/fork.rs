@@ -1,9 +1,8 @@
 //! The initial bucket policy of a fork.
 //!
-//! A fork exposes the objects of its source bucket, so anybody who is denied reading them in the source must
-//! also be denied in the fork. The fork therefore inherits the source's denials that cover reading or listing
-//! objects. Other denials are left out, because a write to the fork cannot harm the source. Grants are left
-//! out too.
+//! A fork exposes the objects of its source bucket, so whatever is denied in the source must also be denied in the
+//! fork. Many actions besides reading can expose an object: creating a link, changing the object's tags or ACL, or
+//! replicating the bucket. The fork therefore inherits every denial, whichever actions it names, and no grant.
 
 use crate::document::Document;
 use crate::error::{PolicyError, Problem};
@@ -13,14 +12,14 @@ use crate::translation_mark::{MARK, has_mark};
 use serde_json::Value;
 
 impl Document {
-    /// Returns a policy for the bucket `fork` that consists of this policy's statements that deny reading or
-    /// listing objects. Returns `None` if there are no such statements.
+    /// Returns a policy for the bucket `fork` that consists of this policy's denials. Returns `None` if there
+    /// are no denials.
     pub fn for_fork(&self, fork: &str) -> Result<Option<Document>, PolicyError> {
         let mut policy: Value = serde_json::from_str(self.text())
             .map_err(|error| Problem::Syntax.expected("a policy", error.to_string()))?;
         let mut denials = Vec::new();
         for (statement, compiled) in items(&mut policy["Statement"]).iter_mut().zip(&self.statements) {
-            if compiled.denies_reading() {
+            if !compiled.is_allow {
                 rename_bucket(statement, fork);
                 denials.push(statement.take());
             }

@@ -284,6 +284,9 @@ impl KeyName {
         KeyName::S3XAmzWebsiteRedirectLocation,
     ];
 
+    /// The condition keys for the tags that a bucket has.
+    pub const OF_BUCKET_TAGS: [KeyName; 2] = [KeyName::AwsResourceTag, KeyName::S3BucketTag];
+
     /// Returns the name as written in policies. For a tag key, the tag's own key after the `/` is not
     /// included.
     pub fn text(self) -> &'static str {

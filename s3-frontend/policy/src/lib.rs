@@ -43,6 +43,8 @@
 //!   applies to all names there.
 //! - One matching group is enough for a condition on `aws:groups`, `jwt:groups` or `ldap:groups`, as in
 //!   MinIO.
+//! - While a bucket has no ABAC, a denial applies if it matches with the bucket's tags or without them. In AWS,
+//!   no statement sees these tags.
 //! - A new policy is refused if one of its restrictions could never take effect ([`Document::check_new`]).
 //! - In a denial, a variable with several values matches each of those values.
 //! - A snapshot can be read under several names. A rule that takes access away for one of these names applies
@@ -61,6 +63,7 @@
 
 mod action;
 mod arn;
+mod bucket_tags;
 mod builtin;
 mod claims;
 mod condition;

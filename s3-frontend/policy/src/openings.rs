@@ -168,6 +168,10 @@ impl<'a> Survey<'a> {
         }
         // Groups and the claims of providers can have several values, so their variables stand for no single text.
         unknown.extend([KeyName::AwsGroups, KeyName::Other]);
+        if request.context.hides_bucket_tags() {
+            // A denial is matched both with and without these tags.
+            unknown.extend(KeyName::OF_BUCKET_TAGS);
+        }
         let is_foreign =
             !matches!(request.principal, Principal::Identity(who) if who.account == request.resource_account);
         Survey { request, policies, acl, unknown, relevant, is_foreign }

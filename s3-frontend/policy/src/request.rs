@@ -101,6 +101,22 @@ pub trait Context {
         false
     }
 
+    /// Whether the bucket has tags that [`Context::value`] does not return, because the bucket has no ABAC.
+    fn hides_bucket_tags(&self) -> bool {
+        false
+    }
+
+    /// Returns the value of the bucket's tag `key`, even if the tag is [hidden](Context::hides_bucket_tags).
+    fn bucket_tag(&self, _key: &str) -> Option<&str> {
+        None
+    }
+
+    /// Whether the request names the source of a fork in place of the fork, in which a link is created or used.
+    /// Only the statements that forbid links, but not reading, apply to such a request.
+    fn is_for_fork(&self) -> bool {
+        false
+    }
+
     /// Whether the context's values for the key override the values in [`Request`] itself. Simulated requests
     /// use this.
     fn replaces(&self, _: &ConditionKey) -> bool {

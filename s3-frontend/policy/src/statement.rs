@@ -1,6 +1,7 @@
 //! Parses, validates and evaluates one statement of a policy.
 
 use crate::action::{Action, ActionSet, COMPLETE_SERVICES, ResourceType};
+use crate::bucket_tags::WithBucketTags;
 use crate::claims::OtherClaims;
 use crate::condition::Condition;
 use crate::disabled_groups::WithDisabledGroups;
@@ -44,6 +45,11 @@ pub(crate) struct Statement {
     names_sts: bool,
     /// Whether the statement may use claims from an identity provider, or `aws:groups`.
     uses_claims: bool,
+    /// Whether the statement is a `Deny` that tests the tags of a bucket, or has such a tag as a variable.
+    denies_by_bucket_tag: bool,
+    /// Whether the statement forbids links to objects that it does not forbid to read. A fork shows the same
+    /// objects under another name, so such a statement also holds for the forks of the buckets that it names.
+    forbids_links_in_forks: bool,
 }
 
 /// The value of a field such as `Action` or of its `Not...` form, and whether it is the `Not...` form. A
@@ -132,7 +138,17 @@ impl Statement {
             denies_by_variable: false,
             names_sts: entries.iter().any(|entry| entry.is_of("sts")),
             uses_claims: false,
+            denies_by_bucket_tag: false,
+            forbids_links_in_forks: false,
         };
+        statement.denies_by_bucket_tag = !is_allow && statement.uses(&KeyName::OF_BUCKET_TAGS);
+        // The `NotResource` of an identity policy covers a fork by itself, unless its author has exempted the fork.
+        let covers_forks =
+            statement.principals.is_none() && statement.resources.as_ref().is_some_and(Resources::is_not);
+        statement.forbids_links_in_forks = !is_allow
+            && !covers_forks
+            && actions.contains(Action::CreateLink)
+            && !actions.contains(Action::GetObject);
         statement.uses_claims = statement.uses(&[KeyName::Other, KeyName::AwsGroups]);
         statement.denies_by_variable = !is_allow && statement.variables().next().is_some();
         Ok(statement)
@@ -147,6 +163,19 @@ impl Statement {
         if !self.actions.contains(request.action) {
             return None;
         }
+        if request.action == Action::CreateLink && !self.forbids_links_in_forks && request.context.is_for_fork() {
+            return None;
+        }
+        let matched = self.applies_as_seen(s3_arn, request);
+        if matched.is_none() && self.denies_by_bucket_tag && request.context.hides_bucket_tags() {
+            let context = WithBucketTags(request.context);
+            return self.applies_as_seen(s3_arn, &Request { context: &context, ..request.clone() });
+        }
+        matched
+    }
+
+    /// Like [`Statement::applies`], but ignores the action, and the bucket tags that the request's context hides.
+    fn applies_as_seen(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> Option<PrincipalMatch> {
         let matched = match &self.principals {
             Some(principals) => principals.match_principal(&request.principal)?,
             None => PrincipalMatch::Direct,
@@ -280,10 +309,25 @@ impl Statement {
             && (self.names_sts || self.conditions.iter().any(is_duration))
     }
 
-    /// Whether the statement denies reading or listing objects.
-    pub(crate) fn denies_reading(&self) -> bool {
-        let reads = ActionSet::matching("s3", "GetObject*").union(&ActionSet::matching("s3", "ListBucket*"));
-        !self.is_allow && !self.actions.intersection(&reads).is_empty()
+    /// Whether the statement may be more favourable to the requester if the condition key `name` has the values
+    /// `tags` than if it has the values `other_tags`.
+    pub(crate) fn may_favour<'t>(
+        &self,
+        name: KeyName,
+        tags: impl Fn(&str) -> Option<&'t str>,
+        other_tags: impl Fn(&str) -> Option<&'t str>,
+    ) -> bool {
+        // The effect of a tag that is used as a variable depends on the request.
+        let is_variable = self.resources.as_ref().is_some_and(|resources| resources.uses(&[name]))
+            || self.conditions.iter().any(|condition| condition.has_variable_of(&[name]));
+        is_variable
+            || self.conditions.iter().filter(|condition| condition.key.name == name).any(|condition| {
+                let value = tags(&condition.key.detail);
+                let other_value = other_tags(&condition.key.detail);
+                // A condition favours the requester if it holds in an Allow, or fails in a Deny.
+                let favours = |value| condition.holds_for_text(value).map(|holds| holds == self.is_allow);
+                value != other_value && favours(value) != Some(false) && favours(other_value) != Some(true)
+            })
     }
 
     pub(crate) fn fingerprint(&self) -> Fingerprint {

@@ -771,6 +771,38 @@ fn policies_ask_for_the_tags_of_buckets() {
 }
 
 #[test]
+fn without_abac_a_denial_applies_with_the_tags_of_a_bucket_and_without_them() {
+    with_bucket(|fixture, mut root| async move {
+        let tags = "<Tagging><TagSet><Tag><Key>Class</Key><Value>secret</Value></Tag></TagSet></Tagging>";
+        root.put("/bucket/secret", "").await.expect(200);
+        root.put("/bucket?tagging", tags).await.expect(204);
+        root.put("/plain", "").await.expect(200);
+        let mut alice = user(&fixture, "alice", &[]).await;
+        let grant = json!({ "Effect": "Allow", "Action": ["s3:GetObject", "s3:ListBucket", "admin:*"], "Resource": "*" });
+        let when = |operator: &str, key: &str, value: &str| {
+            json!({ "Effect": "Deny", "Action": "*", "Resource": "*", "Condition": { operator: { key: value } } })
+        };
+        put_policy(&fixture, "own", [&grant]).await;
+        let attach = [("UserName", "alice"), ("PolicyArn", "arn:aws:iam::000000000000:policy/own")];
+        root.query("iam", "AttachUserPolicy", &attach).await.expect(200);
+        let by_variable = json!({ "Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::*/${s3:BucketTag/class}" });
+        for (denial, status) in [
+            (when("StringEquals", "aws:ResourceTag/class", "open"), 200),
+            (when("StringNotEquals", "aws:ResourceTag/class", "secret"), 403),
+            (by_variable, 403),
+            (when("StringEquals", "aws:ResourceTag/class", "secret"), 403),
+            (when("StringEquals", "s3:BucketTag/class", "secret"), 403),
+        ] {
+            put_policy(&fixture, "own", [&grant, &denial]).await;
+            assert_eq!(alice.get("/bucket/secret").await.status, status, "{denial}");
+        }
+        assert_eq!(alice.get("/").await.expect(200).elements("Name"), ["plain"]);
+        let administered = alice.get("/buckets/admin/v1/buckets").await.expect(200).text();
+        assert!(administered.contains(r#""plain""#) && !administered.contains(r#""bucket""#), "{administered}");
+    });
+}
+
+#[test]
 fn disabling_abac_is_refused_while_that_would_lift_a_restriction() {
     with_bucket(|fixture, mut root| async move {
         let abac = |status: &str| format!("<AbacStatus><Status>{status}</Status></AbacStatus>");
@@ -785,10 +817,12 @@ fn disabling_abac_is_refused_while_that_would_lift_a_restriction() {
         root.put("/bucket?tagging", tagged("secret")).await.expect(204);
         let denial = reading("Deny", "StringEquals", "aws:ResourceTag");
         let everything = json!({ "Effect": "Allow", "Action": "s3:*", "Resource": "*" });
-        let mut alice = user_with(&fixture, "alice", [everything, denial.clone()]).await;
-        // A bucket that has never had ABAC is not affected.
-        alice.get("/bucket/key").await.expect(200);
-        root.put("/bucket?abac", abac("Disabled")).await.expect(200);
+        let mut alice = user_with(&fixture, "alice", [everything, denial]).await;
+        // A denial holds with and without ABAC, so it does not stand in the way.
+        for status in ["Enabled", "Disabled"] {
+            root.put("/bucket?abac", abac(status)).await.expect(200);
+            alice.get("/bucket/key").await.expect(403);
+        }
 
         root.put("/bucket?abac", abac("Enabled")).await.expect(200);
         put_policy(&fixture, "only-grants", [reading("Allow", "StringEquals", "s3:BucketTag")]).await;
@@ -797,15 +831,15 @@ fn disabling_abac_is_refused_while_that_would_lift_a_restriction() {
         root.query("iam", "PutUserPolicy", &inline).await.expect(200);
         let key = json!({ "user": "alice", "accessKey": "limited", "policy": exception });
         identities(&fixture, json!({ "addKey": key })).await;
-        let mut of_bucket = denial.clone();
+        let mut of_bucket = reading("Allow", "StringNotEquals", "s3:BucketTag");
         of_bucket["Principal"] = json!("*");
         root.put("/bucket?policy", policy_of([of_bucket])).await.expect(204);
         let (_, mut tenant) = account(&fixture, "tenant").await;
-        let foreign = [("PolicyName", "foreign"), ("PolicyDocument", &policy_of([denial]))];
+        let foreign = [("PolicyName", "foreign"), ("PolicyDocument", &exception)];
         tenant.query("iam", "CreatePolicy", &foreign).await.expect(200);
 
         let refusal = alice.put("/bucket?abac", abac("Disabled")).await.expect_error(400, "InvalidRequest");
-        let named = "s policy, the policy of access key limited, policy alice, policy own of user alice.";
+        let named = "s policy, the policy of access key limited, policy own of user alice.";
         assert!(refusal.text().contains(named), "{}", refusal.text());
         alice.get("/bucket/key").await.expect_error(403, "AccessDenied");
 
@@ -845,6 +879,11 @@ fn the_mc_of_minio_opens_longer_names_only_on_request() {
 /// The policy is the one that docs/guide/access.md recommends.
 #[test]
 fn a_policy_can_protect_a_tag_of_a_bucket() {
+    protect_a_tag("Enabled");
+    protect_a_tag("Disabled");
+}
+
+fn protect_a_tag(abac: &'static str) {
     with_bucket(|fixture, mut root| async move {
         let statements = json!([
             { "Effect": "Allow", "Action": "s3:*", "Resource": "*" },
@@ -856,7 +895,7 @@ fn a_policy_can_protect_a_tag_of_a_bucket() {
         let mut alice = user(&fixture, "alice", &["keep"]).await;
         let tag = |key: &str, value: &str| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>");
         let set = |tags: String| format!("<Tagging><TagSet>{tags}</TagSet></Tagging>");
-        root.put("/bucket?abac", "<AbacStatus><Status>Enabled</Status></AbacStatus>").await.expect(200);
+        root.put("/bucket?abac", format!("<AbacStatus><Status>{abac}</Status></AbacStatus>")).await.expect(200);
         root.put("/bucket?tagging", set(tag("class", "secret"))).await.expect(204);
         alice.delete("/bucket?tagging").await.expect_error(403, "AccessDenied");
         for tags in [String::new(), tag("team", "red"), tag("class", "open")] {

@@ -1,8 +1,9 @@
 //! A fork begins with the restrictions of its source.
 
-use crate::access::{anonymous, policy_of, user, user_with};
-use crate::client::Request;
+use crate::access::{anonymous, policy_of, put_policy, user, user_with};
+use crate::client::{Client, Reply, Request};
 use crate::fixture::{with_bucket, with_server};
+use buckets_admin_api::{LINKS_PATH, LinkInfo, PUBLIC_ACCESS_PATH};
 use serde_json::json;
 
 fn fork() -> Request {
@@ -10,7 +11,7 @@ fn fork() -> Request {
 }
 
 #[test]
-fn denials_of_reads_hold_in_a_fork_also_for_a_renamed_user() {
+fn denials_hold_in_a_fork_also_for_a_renamed_user() {
     with_bucket(|fixture, mut root| async move {
         let mut bob = user(&fixture, "bob", &["readwrite"]).await;
         root.put("/bucket/secret", "x").await.expect(200);
@@ -29,8 +30,91 @@ fn denials_of_reads_hold_in_a_fork_also_for_a_renamed_user() {
             bob.get(path).await.expect(403);
         }
         bob.get("/fork/open").await.expect(200);
-        bob.put("/fork/new", "x").await.expect(200);
+        bob.put("/fork/new", "x").await.expect(403);
         anonymous(&fixture, "GET", "/fork/open", "").await.expect(403);
+        root.delete("/fork?policy").await.expect(204);
+        bob.put("/fork/new", "x").await.expect(200);
+    });
+}
+
+async fn link(client: &mut Client, bucket: &str, key: &str) -> Reply {
+    client.post(LINKS_PATH, json!({ "bucket": bucket, "key": key }).to_string()).await
+}
+
+#[test]
+fn a_fork_inherits_the_denial_of_any_action() {
+    for (element, actions) in [
+        ("Action", json!(["buckets:CreateLink", "s3:PutObjectTagging"])),
+        ("NotAction", json!(["s3:Get*", "s3:List*"])),
+    ] {
+        let denial = &json!({ "Effect": "Deny", "Principal": "*", element: actions, "Resource": "arn:aws:s3:::bucket/secret" });
+        with_bucket(|fixture, mut root| async move {
+            let mut bob = user(&fixture, "bob", &["readwrite"]).await;
+            root.put("/bucket/secret", "x").await.expect(200);
+            root.put("/bucket/open", "x").await.expect(200);
+            root.put("/bucket?policy", policy_of([denial])).await.expect(204);
+            root.send(fork()).await.expect(200);
+            root.delete("/bucket?policy").await.expect(204);
+            for (key, status) in [("secret", 403), ("open", 200)] {
+                link(&mut bob, "fork", key).await.expect(status);
+                bob.put(&format!("/fork/{key}?tagging"), "<Tagging><TagSet/></Tagging>").await.expect(status);
+            }
+        });
+    }
+}
+
+/// The forks have no policy, like the forks that release 0.5.0 has made of such a bucket.
+#[test]
+fn a_denial_of_links_in_the_source_ends_the_links_in_its_forks() {
+    with_bucket(|fixture, mut root| async move {
+        let reading = json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" });
+        let mut bob = user_with(&fixture, "bob", [&reading]).await;
+        root.put("/bucket/secret", "x").await.expect(200);
+        root.put("/bucket/open", "x").await.expect(200);
+        root.send(fork()).await.expect(200);
+        let second = Request::new("PUT", "/second").header("x-tigris-fork-source-bucket", "fork");
+        root.send(second).await.expect(200);
+        let made: LinkInfo = serde_json::from_slice(&link(&mut bob, "second", "secret").await.expect(200).body).unwrap();
+        let mut expect = async |works: bool| {
+            let visit = anonymous(&fixture, "GET", made.path.as_deref().unwrap(), "").await;
+            assert_eq!(visit.status == 200, works);
+            let report = fixture.client().await.get(PUBLIC_ACCESS_PATH).await.expect(200).text();
+            assert_eq!(report.contains(&made.name), works, "{report}");
+            let reply = link(&mut bob, "fork", "secret").await.expect(if works { 200 } else { 403 });
+            assert!(works || reply.text().contains("arn:aws:s3:::bucket/secret"), "{}", reply.text());
+            link(&mut bob, "fork", "open").await.expect(200);
+        };
+        let mut denial = json!({ "Effect": "Deny", "Action": "buckets:CreateLink", "Resource": "arn:aws:s3:::bucket/secret" });
+        put_policy(&fixture, "bob", [&reading, &denial]).await;
+        expect(false).await;
+        // A user who is confined to the forks keeps the links there.
+        let forks = ["arn:aws:s3:::fork/*", "arn:aws:s3:::second/*"];
+        let elsewhere = json!({ "Effect": "Deny", "Action": "buckets:CreateLink", "NotResource": forks });
+        let in_source = json!({ "Effect": "Deny", "Action": "*", "Resource": "arn:aws:s3:::bucket/*" });
+        put_policy(&fixture, "bob", [&reading, &elsewhere, &in_source]).await;
+        expect(true).await;
+        denial["Principal"] = json!("*");
+        root.put("/bucket?policy", policy_of([denial])).await.expect(204);
+        expect(false).await;
+    });
+}
+
+#[test]
+fn a_fork_has_the_tags_of_a_source_without_abac_and_further_tags() {
+    with_bucket(|fixture, mut root| async move {
+        let tag = |key: &str, value: &str| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>");
+        let tagging = format!("<Tagging><TagSet>{}</TagSet></Tagging>", tag("class", "secret"));
+        root.put("/bucket?tagging", tagging).await.expect(204);
+        for (key, status) in [("class", 400), ("Class", 400), ("team", 200)] {
+            let body = format!("<CreateBucketConfiguration><Tags>{}</Tags></CreateBucketConfiguration>", tag(key, "open"));
+            root.send(fork().body(body)).await.expect(status);
+        }
+        assert_eq!(root.get("/fork?tagging").await.expect(200).elements("Value"), ["secret", "open"]);
+        let statements = json!([
+            { "Effect": "Allow", "Action": "s3:*", "Resource": "*" },
+            { "Effect": "Deny", "Action": "s3:*", "Resource": "*", "Condition": { "StringEquals": { "aws:ResourceTag/class": "secret" } } },
+        ]);
+        user_with(&fixture, "bob", statements).await.get("/fork").await.expect(403);
     });
 }
 

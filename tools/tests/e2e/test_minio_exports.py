@@ -405,6 +405,16 @@ def test_an_own_archive_brings_back_what_was_removed_only_on_request(ours, tmp_p
     assert "read" in ours.rights("anna") & ours.rights("app")
 
 
+def test_an_older_archive_changes_no_tag_that_a_denial_can_test(ours):
+    ours.mc("mb s/data", "tag set s/data class=open", "admin cluster bucket export s", "tag set s/data class=secret")
+    importing = "admin cluster bucket import s s-bucket-metadata.zip --json"
+    assert "mc tag set" in ours.mc(importing, code=1)
+    assert ours.s3.get_bucket_tagging(Bucket="data")["TagSet"] == [{"Key": "class", "Value": "secret"}]
+    ours.s3.delete_bucket_tagging(Bucket="data")
+    assert "error" not in ours.mc(importing)
+    assert ours.s3.get_bucket_tagging(Bucket="data")["TagSet"] == [{"Key": "class", "Value": "open"}]
+
+
 def test_an_older_archive_opens_no_bucket_again(ours):
     ours.mc("mb s/data", "anonymous set download s/data", "tag set s/data open=yes", "admin cluster bucket export s")
     ours.s3.put_bucket_abac(Bucket="data", AbacStatus={"Status": "Enabled"})

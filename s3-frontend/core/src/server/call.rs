@@ -151,6 +151,8 @@ pub struct NewValues {
     /// The epoch of a snapshot, if the decision concerns an object that the request copies or restores from
     /// that snapshot.
     pub source_snapshot: Option<u64>,
+    /// Whether the decision concerns a link in a fork, but names the fork's source.
+    pub is_for_fork: bool,
     /// The settings of an object in a snapshot, if the request restores that object.
     pub restored: Option<UploadSettings>,
     /// The condition key values of a simulated request, which replace those of the request that runs the

@@ -5,7 +5,7 @@ use crate::protocol::limits::CACHED_BUCKETS_BYTES_MAX;
 use crate::protocol::s3::cors::CorsRules;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
 use crate::protocol::s3::logging::Logging;
-use crate::protocol::s3::tags::Tags;
+use crate::protocol::s3::tags::{BUCKET_TAGS_MAX, Tags};
 use crate::protocol::s3::website::Website;
 use crate::server::clock_cache::ClockCache;
 use buckets_admin_api::{Compression, ETags, Quota};
@@ -108,7 +108,7 @@ pub struct BucketAccess {
     pub etags: ETagDigest,
     pub(crate) logging: Option<Logging>,
     pub blocked_encryption: Option<BlockedEncryption>,
-    /// The bucket's tags, for use in policy conditions. Loaded only if the bucket has ABAC enabled.
+    /// The bucket's tags, which denials can test. Grants see the tags only if the bucket [has ABAC](Self::has_abac).
     pub(crate) tags: Tags,
 }
 
@@ -118,6 +118,17 @@ impl BucketAccess {
         self.logging.as_ref().map(|logging| logging.target.as_str())
     }
 
+    /// Whether attribute-based access control is enabled, so that grants can test the bucket's tags.
+    pub fn has_abac(&self) -> bool {
+        self.info.document(BucketDocument::Abac).is_some()
+    }
+
+    /// Whether the `Tagging` document `xml` has all present tags of the bucket, with their values.
+    pub fn keeps_tags(&self, xml: &[u8]) -> S3Result<bool> {
+        let next = Tags::from_xml(xml, BUCKET_TAGS_MAX)?;
+        Ok(self.tags.keys().all(|key| next.get(key) == self.tags.get(key)))
+    }
+
     /// Returns whether access control lists are enabled for the bucket.
     pub fn has_acls(&self) -> bool {
         self.ownership != Ownership::BucketOwnerEnforced
@@ -125,7 +136,7 @@ impl BucketAccess {
 }
 
 /// The documents that requests for objects need.
-const DOCUMENTS: [BucketDocument; 12] = [
+const DOCUMENTS: [BucketDocument; 13] = [
     BucketDocument::Policy,
     BucketDocument::Acl,
     BucketDocument::Ownership,
@@ -138,20 +149,12 @@ const DOCUMENTS: [BucketDocument; 12] = [
     BucketDocument::ETags,
     BucketDocument::Logging,
     BucketDocument::BlockedEncryption,
+    BucketDocument::Tagging,
 ];
-
-/// Returns whether requests for objects need this document of the bucket. Tags are needed only with ABAC:
-/// many buckets have tags that only people read.
-fn is_needed(info: &BucketInfo, document: BucketDocument) -> bool {
-    match document {
-        BucketDocument::Tagging => info.document(BucketDocument::Abac).is_some(),
-        _ => DOCUMENTS.contains(&document),
-    }
-}
 
 /// Whether requests for objects need any document of the bucket.
 fn needs_documents(info: &BucketInfo) -> bool {
-    info.documents.iter().any(|(document, _)| is_needed(info, *document))
+    info.documents.iter().any(|(document, _)| DOCUMENTS.contains(document))
 }
 
 /// The size with which a bucket counts in the cache, in addition to the text of its documents.
@@ -208,7 +211,7 @@ impl BucketAccessCache {
             let mut is_current = true;
             let mut text_bytes = 0;
             for (document, id) in &info.documents {
-                if !is_needed(&info, *document) {
+                if !DOCUMENTS.contains(document) {
                     continue;
                 }
                 // A document may have changed since `info` was read. Its id then does not match, and the loop

@@ -62,9 +62,7 @@ impl Call<'_> {
     pub async fn is_admin_on(&self, action: Action, name: &str) -> S3Result<bool> {
         self.env.yield_if_needed().await;
         let decision = match self.store.cached_bucket(name) {
-            // Tags are only loaded for buckets with an ABAC document. Loading the documents of all buckets
-            // would evict the cached documents that requests need.
-            Some(info) if info.document(BucketDocument::Abac).is_none() => {
+            Some(info) if !self.depends_on_tags(&info) => {
                 self.decide_admin(action, &info, &Tags::default())
             }
             Some(_) => match self.bucket_access(name).await {
@@ -75,6 +73,26 @@ impl Call<'_> {
             None => self.decide_by_identity(action, Resource::Bucket(name)),
         };
         Ok(decision.is_allowed())
+    }
+
+    /// Whether a decision by the caller's own policies needs the tags of `bucket`. Listings load the tags only
+    /// then, because loading the documents of all buckets would evict the cached documents that requests need.
+    fn depends_on_tags(&self, bucket: &BucketInfo) -> bool {
+        bucket.document(BucketDocument::Tagging).is_some()
+            && policies(self.caller.as_deref(), None).uses_bucket_tags()
+    }
+
+    /// Whether the caller's own policies allow the S3 action `action` on `bucket`, which belongs to the caller's
+    /// account. The bucket's policy is not considered.
+    pub(crate) async fn is_allowed_by_identity(&self, action: Action, bucket: &BucketInfo) -> S3Result<bool> {
+        if !self.depends_on_tags(bucket) {
+            return Ok(self.decide_admin(action, bucket, &Tags::default()).is_allowed());
+        }
+        match self.bucket_access(&bucket.name).await {
+            Ok(bucket) => Ok(self.decide_admin(action, &bucket.info, &bucket.tags).is_allowed()),
+            Err(error) if error.code == Code::NoSuchBucket => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Fails with `AccessDenied` unless the caller may perform this admin action on every bucket. Used for
@@ -91,7 +109,7 @@ impl Call<'_> {
 
     pub(super) fn decide_admin(&self, action: Action, bucket: &BucketInfo, tags: &Tags) -> Decision {
         let caller = self.caller.as_deref();
-        let keys = RequestKeys::new(self, None, None).in_bucket(&bucket.name, tags);
+        let keys = RequestKeys::new(self, None, None).in_bucket(bucket, tags);
         let request =
             self.request(caller, action, Resource::Bucket(&bucket.name), bucket.owner.as_str(), &keys);
         match self.check_deployment_admin() {
@@ -129,7 +147,7 @@ impl Call<'_> {
             return Decision::Allowed { by: Reason::RootUser };
         }
         let name = &bucket.info.name;
-        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(name, &bucket.tags);
+        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.info, &bucket.tags);
         let resource = match action.resource_type() {
             ResourceType::Object => Resource::AllObjects(name),
             _ => Resource::Bucket(name),

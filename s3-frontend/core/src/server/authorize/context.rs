@@ -12,7 +12,7 @@ use crate::protocol::s3::tags::Tags;
 use crate::server::call::{Call, SignaturePlace};
 use crate::server::snapshot_names;
 use buckets_engine::api::{
-    BucketInfo, EncryptionScheme, ObjectHeaders, STORAGE_CLASS, Snapshot, UploadSettings, VersionId,
+    BucketDocument, BucketInfo, EncryptionScheme, ObjectHeaders, STORAGE_CLASS, Snapshot, UploadSettings, VersionId,
 };
 use buckets_policy::{Action, ConditionKey, Context, KeyName, Value};
 use std::cell::OnceCell;
@@ -34,8 +34,9 @@ pub(crate) struct RequestKeys<'a> {
     existing_tags: Tags,
     /// See [`Context::hides_existing_tags`].
     hides_existing_tags: bool,
-    /// The tags of the request's bucket, if policies can refer to them.
+    /// The tags of the request's bucket, if they were read.
     bucket_tags: Option<&'a Tags>,
+    has_abac: bool,
     version: Option<String>,
     tags_of_headers: OnceCell<Tags>,
     copy_source: OnceCell<Option<String>>,
@@ -168,6 +169,7 @@ impl<'a> RequestKeys<'a> {
             existing_tags,
             hides_existing_tags: false,
             bucket_tags: None,
+            has_abac: false,
             version,
             tags_of_headers: OnceCell::new(),
             copy_source: OnceCell::new(),
@@ -198,11 +200,13 @@ impl<'a> RequestKeys<'a> {
         RequestKeys { upload, ..self }
     }
 
-    pub(crate) fn in_bucket(self, name: &str, tags: &'a Tags) -> RequestKeys<'a> {
+    pub(crate) fn in_bucket(self, bucket: &BucketInfo, tags: &'a Tags) -> RequestKeys<'a> {
+        let name = bucket.name.as_str();
+        let has_abac = !tags.is_empty() && bucket.document(BucketDocument::Abac).is_some();
         let names_of =
             |epoch| snapshot_names::names_of(&self.call.store, name, |_, snapshot| snapshot.epoch == epoch);
         let snapshot_names = self.call.decided_snapshot().map(names_of).unwrap_or_default();
-        RequestKeys { bucket_tags: Some(tags), snapshot_names, ..self }
+        RequestKeys { bucket_tags: Some(tags), has_abac, snapshot_names, ..self }
     }
 
     /// Returns the header `name` for the condition key `of`, unless the operation ignores the header.
@@ -339,7 +343,7 @@ impl<'a> RequestKeys<'a> {
             KeyName::AwsUserAgent => call.header("user-agent"),
             KeyName::AwsRequestedRegion => Some(&call.options.region),
             KeyName::AwsRequestTag => self.new_bucket_tags()?.get_in_any_case(&key.detail),
-            KeyName::AwsResourceTag | KeyName::S3BucketTag => self.bucket_tags?.get_in_any_case(&key.detail),
+            KeyName::AwsResourceTag | KeyName::S3BucketTag => self.bucket_tag(&key.detail).filter(|_| self.has_abac),
             KeyName::S3AuthType => call.signature.map(|signature| match signature.place {
                 SignaturePlace::Header => "REST-HEADER",
                 SignaturePlace::Query => "REST-QUERY-STRING",
@@ -435,6 +439,18 @@ impl Context for RequestKeys<'_> {
 
     fn hides_existing_tags(&self) -> bool {
         self.hides_existing_tags
+    }
+
+    fn hides_bucket_tags(&self) -> bool {
+        !self.has_abac && self.bucket_tags.is_some_and(|tags| !tags.is_empty())
+    }
+
+    fn bucket_tag(&self, key: &str) -> Option<&str> {
+        self.bucket_tags?.get_in_any_case(key)
+    }
+
+    fn is_for_fork(&self) -> bool {
+        self.call.new_values.is_for_fork
     }
 
     fn replaces(&self, key: &ConditionKey) -> bool {

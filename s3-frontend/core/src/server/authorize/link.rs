@@ -52,6 +52,11 @@ impl Call<'_> {
             self.note_decision(decided);
             return Err(self.denied(Action::CreateLink, subject, &decided.decision));
         }
+        if let Some((source, denial)) = self.link_denial_in_source(bucket, subject).await? {
+            self.note_decision(denial);
+            let subject = Subject { bucket: &source.info.name, ..subject };
+            return Err(self.denied(Action::CreateLink, subject, &denial.decision));
+        }
         Ok(decided.decision.is_allowed())
     }
 
@@ -80,6 +85,9 @@ impl Call<'_> {
         let linking = self.decide_linking(bucket, Subject { key, ..subject }).await?;
         if !permits_link(&linking, link.needs_grant) {
             return Ok(linking);
+        }
+        if let Some((_, denial)) = self.link_denial_in_source(bucket, Subject { key, ..subject }).await? {
+            return Ok(denial);
         }
         self.decide_on_one(bucket, action, subject).await
     }

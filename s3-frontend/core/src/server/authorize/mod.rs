@@ -12,6 +12,7 @@ mod bucket_rights;
 mod context;
 mod denial;
 mod document;
+mod fork;
 mod grant_text;
 pub mod identity;
 mod link;
@@ -134,11 +135,7 @@ impl<'a> Call<'a> {
         }
         if let Some(action) = permissions::only_denied(self.operation) {
             // Boxed to keep the future small, since this path is rare.
-            let decided = Box::pin(self.decide(&bucket, action, subject)).await?;
-            if decided.decision.is_refused() {
-                self.note_decision(decided);
-                return Err(self.denied(action, subject, &decided.decision));
-            }
+            Box::pin(self.check_not_denied(&bucket, action, subject)).await?;
         }
         Ok(())
     }
@@ -475,7 +472,7 @@ impl<'a> Call<'a> {
             .for_action(action)
             .with_hidden_tags(needs_tags && bucket.info.settings.gateway().is_some())
             .of_upload(&upload)
-            .in_bucket(subject.bucket, &bucket.tags);
+            .in_bucket(&bucket.info, &bucket.tags);
         let request = self.request(caller, action, resource, owner, &keys);
 
         let block = || self.public_access_block(bucket);
@@ -647,6 +644,26 @@ impl<'a> Call<'a> {
         let keys = RequestKeys::new(self, None, None);
         let request = self.request(caller, action, resource, account.as_str(), &keys);
         decide(&request, &policies(caller, None))
+    }
+
+    /// Whether a policy of the caller or of `bucket` has a denial of `action`, under whichever conditions.
+    pub(crate) fn may_be_denied(&self, action: Action, bucket: &BucketAccess) -> bool {
+        policies(self.caller.as_deref(), bucket.policy.as_ref()).may_deny(action)
+    }
+
+    /// Fails with `AccessDenied` if a policy denies `action` on `subject`. No policy has to allow the action.
+    pub(crate) async fn check_not_denied(
+        &self,
+        bucket: &BucketAccess,
+        action: Action,
+        subject: Subject<'_>,
+    ) -> S3Result<()> {
+        let decided = self.decide(bucket, action, subject).await?;
+        if decided.decision.is_refused() {
+            self.note_decision(decided);
+            return Err(self.denied(action, subject, &decided.decision));
+        }
+        Ok(())
     }
 
     /// Returns the caller's account, or the default account for an anonymous request.

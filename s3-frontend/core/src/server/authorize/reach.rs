@@ -12,7 +12,7 @@ use super::{RequestKeys, permissions, policies};
 use crate::protocol::s3::route::Operation;
 use crate::server::access::acl::{Acl, AclOf, Grantee, Permission};
 use crate::server::access::bucket::BucketAccess;
-use crate::server::call::Call;
+use crate::server::call::{Call, NewValues};
 use buckets_admin_api::{Ability, AccessGrant};
 use buckets_engine::api::Versioning;
 use buckets_policy::{
@@ -190,6 +190,15 @@ impl Call<'_> {
         if !may_link || self.blocks_links(access) {
             return Vec::new();
         }
+        let values = NewValues { is_for_fork: true, ..NewValues::default() };
+        // If a source cannot be read, the link is reported as working.
+        let sources = self.sources_of(access).await.unwrap_or_default();
+        let forbids_link = |source: &Rc<BucketAccess>| {
+            self.with_values(&values).ask(source, Action::CreateLink, Senders::Exact, None, denies_all)
+        };
+        if sources.iter().any(forbids_link) {
+            return Vec::new();
+        }
         let (abilities, rest) =
             if link.is_folder() { (OF_FOLDER_LINK.as_slice(), "*") } else { (OF_FILE_LINK.as_slice(), "") };
         let mut grants = self.grants(bucket, abilities, Senders::Exact, Wanted::All).await;
@@ -302,7 +311,7 @@ impl Call<'_> {
             }
             _ => Resource::Bucket(name),
         };
-        let keys = RequestKeys::new(self, None, self.found).in_bucket(name, &bucket.tags);
+        let keys = RequestKeys::new(self, None, self.found).in_bucket(&bucket.info, &bucket.tags);
         let effort = Effort::default();
         let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
         let request = Request { effort: &effort, ..request };

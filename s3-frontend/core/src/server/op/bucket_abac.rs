@@ -1,11 +1,12 @@
-//! GetBucketAbac and PutBucketAbac, which control whether policies can refer to the tags of a bucket
-//! (attribute-based access control).
+//! GetBucketAbac and PutBucketAbac, which control whether grants can refer to the tags of a bucket
+//! (attribute-based access control). Denials can always refer to these tags.
 //!
 //! AWS refuses PutBucketTagging for a bucket with ABAC, and requires TagResource instead. Buckets accepts
 //! both operations, and authorizes the changes of PutBucketTagging like those of TagResource and UntagResource.
 //!
-//! What must hold: disabling ABAC hides the bucket's tags from policies, so it is refused while that may lift
-//! a restriction in the bucket's policy or in a stored policy of the bucket's account.
+//! What must hold: disabling ABAC hides the bucket's tags from grants, so it is refused while that may widen a
+//! grant in the bucket's policy or in a stored policy of the bucket's account, such as a grant for all buckets
+//! except those with some tag.
 
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Error, S3Result};
@@ -23,7 +24,7 @@ use bytes::Bytes;
 const NAMED_MAX: usize = 10;
 
 pub(crate) async fn get_bucket_abac(call: &Call<'_>) -> S3Result<Response> {
-    let is_enabled = call.allowed_bucket()?.info.document(BucketDocument::Abac).is_some();
+    let is_enabled = call.allowed_bucket()?.has_abac();
     let mut xml = XmlWriter::with_root("AbacStatus");
     xml.text("Status", if is_enabled { "Enabled" } else { "Disabled" });
     Ok(call.document(xml))
@@ -39,12 +40,12 @@ pub(crate) async fn put_bucket_abac(call: &Call<'_>, body: &mut RequestBody<'_>)
     Ok(call.empty(200))
 }
 
-/// Fails if a policy may allow more once it no longer sees the bucket's tags. The policies of other accounts
+/// Fails if a policy may allow more once its grants no longer see the bucket's tags. The policies of other accounts
 /// are not considered, so that no tenant can prevent the change of another tenant's bucket.
 async fn check_nothing_is_lifted(call: &Call<'_>) -> S3Result<()> {
     // The bucket is loaded again, because its tags may have changed while the body arrived.
     let bucket = call.bucket_access(call.bucket()).await?;
-    if bucket.tags.is_empty() {
+    if !bucket.has_abac() || bucket.tags.is_empty() {
         return Ok(());
     }
     call.access.callers.check_loaded()?;
@@ -75,8 +76,8 @@ async fn check_nothing_is_lifted(call: &Call<'_>) -> S3Result<()> {
     }
     lifted.truncate(NAMED_MAX);
     Err(Code::InvalidRequest.with_message(format!(
-        "Without ABAC, these policies would no longer see the bucket's tags, and could allow more: {}. First change \
-         these policies, or remove the tags that they test from the bucket.",
+        "Without ABAC, the Allow statements of these policies would no longer see the bucket's tags, and could allow \
+         more: {}. First change these policies, or remove the tags that they test from the bucket.",
         lifted.join(", ")
     )))
 }

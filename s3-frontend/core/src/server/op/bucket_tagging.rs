@@ -5,6 +5,7 @@ use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::tags::{BUCKET_TAGS_MAX, Tags};
 use crate::protocol::s3::xml::writer::XmlWriter;
+use crate::server::access::bucket::BucketAccess;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
 use crate::server::request_body::RequestBody;
@@ -41,16 +42,18 @@ pub(crate) async fn delete_bucket_tagging(call: &Call<'_>) -> S3Result<Response>
 }
 
 /// Replaces all tags of the bucket. With ABAC, AWS changes tags only through TagResource and UntagResource,
-/// and policies rely on that. So the caller then also needs these two actions for the tags that change.
+/// and policies rely on that. So the caller then also needs these two actions for the tags that change. Without
+/// ABAC, only a denial of these actions counts.
 async fn replace_tags(call: &Call<'_>, tags: &Tags) -> S3Result<()> {
     let bucket = call.allowed_bucket()?;
-    if bucket.info.document(BucketDocument::Abac).is_none() {
+    let call = &call.with_newest_caller()?;
+    let may_be_denied = |action| call.may_be_denied(action, &bucket);
+    if !bucket.has_abac() && !may_be_denied(Action::TagResource) && !may_be_denied(Action::UntagResource) {
         return call.set_document(BucketDocument::Tagging, tags.to_stored().map(Into::into)).await;
     }
-    let call = &call.with_newest_caller()?;
     for _ in 0..ATTEMPTS_MAX {
         let (present, id) = present_tags(&call.store, call.bucket()).await?;
-        check_changes(call, &present, tags).await?;
+        check_changes(call, &bucket, &present, tags).await?;
         let text = tags.to_stored().map(Into::into);
         match call.store.replace_document(&bucket.info, BucketDocument::Tagging, id, text).await {
             Ok(()) => return Ok(()),
@@ -62,19 +65,28 @@ async fn replace_tags(call: &Call<'_>, tags: &Tags) -> S3Result<()> {
 }
 
 /// Fails unless the caller could turn the tags `present` into `next` with TagResource and UntagResource.
-async fn check_changes(call: &Call<'_>, present: &Tags, next: &Tags) -> S3Result<()> {
+async fn check_changes(call: &Call<'_>, bucket: &BucketAccess, present: &Tags, next: &Tags) -> S3Result<()> {
+    let subject = Subject { bucket: call.bucket(), key: "", version: None, is_new: false };
+    let check = async |values: NewValues, action| {
+        let call = call.with_values(&values);
+        if bucket.has_abac() {
+            call.check(action, subject).await
+        } else {
+            call.check_not_denied(bucket, action, subject).await
+        }
+    };
     let kept: Vec<String> =
         next.keys().filter(|key| present.get(key) == next.get(key)).map(str::to_owned).collect();
     let changed = next.without(&kept);
     if !changed.is_empty() {
         let values = NewValues { tags: Some(changed), ..NewValues::default() };
-        check(&call.with_values(&values), Action::TagResource).await?;
+        check(values, Action::TagResource).await?;
     }
     let removed_tags: Vec<String> =
         present.keys().filter(|key| next.get(key).is_none()).map(str::to_owned).collect();
     if !removed_tags.is_empty() {
         let values = NewValues { removed_tags, ..NewValues::default() };
-        check(&call.with_values(&values), Action::UntagResource).await?;
+        check(values, Action::UntagResource).await?;
     }
     Ok(())
 }

@@ -36,14 +36,14 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     }
 
     let call = &call.with_newest_caller()?;
-    let tagging = tags.to_stored();
+    let mut tagging = tags.to_stored();
     let has = |feature: Feature| match feature {
         Feature::Tags => tagging.is_some(),
         // `private` is the default ACL of every bucket, so it needs no additional permission.
         Feature::Acl if call.header("x-amz-acl") == Some("private") => false,
         _ => feature.is_in(call),
     };
-    let values = NewValues { location: Some(location.clone()), tags: Some(tags), ..NewValues::default() };
+    let values = NewValues { location: Some(location.clone()), tags: Some(tags.clone()), ..NewValues::default() };
     for action in permissions::needed(call.operation, &has) {
         call.with_values(&values).check_in_account(action)?;
     }
@@ -51,10 +51,7 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
     let source = snapshots::fork_source(call).await?;
     let mut documents = Vec::new();
     if let Some((source, _)) = &source {
-        if tagging.is_some() && fork_settings::has_tags_for_policies(source) {
-            return Err(Code::InvalidRequest
-                .with_message("A fork begins with the tags of its source if policies can test those tags. Change the tags after creating the fork."));
-        }
+        tagging = fork_settings::tags(source, &tags)?.to_stored();
         documents = Box::pin(fork_settings::inherited(call, source)).await?;
         // A fork must not enable ACLs that are disabled in its source. Otherwise stored object ACLs that have
         // no effect in the source could make objects public.

@@ -3,6 +3,7 @@
 
 use crate::protocol::json::to_json;
 use crate::protocol::s3::error::{Code, S3Result};
+use crate::protocol::s3::tags::Tags;
 use crate::server::access::bucket::BucketAccess;
 use crate::server::call::Call;
 use buckets_engine::api::BucketDocument;
@@ -10,7 +11,8 @@ use buckets_identity::ResourcePolicy;
 use buckets_policy::PolicyError;
 use bytes::Bytes;
 
-const RESTRICTIONS: [BucketDocument; 6] = [
+const RESTRICTIONS: [BucketDocument; 7] = [
+    BucketDocument::Abac,
     BucketDocument::BlockedEncryption,
     // CORS rules count as a restriction: without them, the server-wide default origins would be allowed.
     BucketDocument::Cors,
@@ -20,18 +22,14 @@ const RESTRICTIONS: [BucketDocument; 6] = [
     BucketDocument::Quota,
 ];
 
-/// Returns the configuration documents that the new fork inherits from `source`.
+/// Returns the configuration documents that the new fork inherits from `source`, apart from its [`tags`].
 pub(super) async fn inherited(
     call: &Call<'_>,
     source: &BucketAccess,
 ) -> S3Result<Vec<(BucketDocument, Bytes)>> {
-    let mut kinds = RESTRICTIONS.to_vec();
-    if has_tags_for_policies(source) {
-        kinds.extend([BucketDocument::Abac, BucketDocument::Tagging]);
-    }
     let store = call.store.only(source.info.id);
     let mut documents = Vec::new();
-    for kind in kinds {
+    for kind in RESTRICTIONS {
         let Some(stored) = store.document(&source.info.name, kind).await? else { continue };
         let inherited = match kind {
             BucketDocument::Policy => policy_of_fork(&stored, &source.info.name, call.bucket())?,
@@ -42,9 +40,18 @@ pub(super) async fn inherited(
     Ok(documents)
 }
 
-/// Whether the bucket has ABAC enabled, so that policies can deny access based on its tags.
-pub(super) fn has_tags_for_policies(bucket: &BucketAccess) -> bool {
-    bucket.info.document(BucketDocument::Abac).is_some()
+/// Returns the tags of the new fork: the tags of `source`, which denials can test, and the `requested` tags.
+pub(super) fn tags(source: &BucketAccess, requested: &Tags) -> S3Result<Tags> {
+    let replaces =
+        |key: &str| source.tags.get_in_any_case(key).is_some() && source.tags.get(key) != requested.get(key);
+    // With ABAC, a further tag can also give access.
+    if requested.keys().any(|key| source.has_abac() || replaces(key)) {
+        return Err(Code::InvalidRequest.with_message(
+            "A fork begins with the tags of its source, because policies can test those tags. Change the tags after \
+             creating the fork.",
+        ));
+    }
+    source.tags.with(requested)
 }
 
 fn policy_of_fork(stored: &[u8], source: &str, fork: &str) -> S3Result<Option<Bytes>> {

@@ -6,7 +6,7 @@ use crate::server::access::acl::Owner;
 use crate::server::authorize::Subject;
 use crate::server::call::{Call, NewValues};
 use crate::server::response::Response;
-use buckets_policy::{Action, ConditionKey, KeyName, Resource};
+use buckets_policy::{Action, ConditionKey, KeyName};
 
 /// The largest `max-buckets`.
 const PAGE_MAX: usize = 10_000;
@@ -37,13 +37,13 @@ pub(crate) async fn list_buckets(call: &Call<'_>) -> S3Result<Response> {
         }
         let mut shown = Vec::new();
         for bucket in buckets {
-            let is_allowed = |action| {
-                let resource = Resource::Bucket(&bucket.name);
-                call.decide_by_identity(action, resource).is_allowed()
-                    || call.with_values(&top_level).decide_by_identity(action, resource).is_allowed()
-            };
-            if [Action::ListBucket, Action::GetBucketLocation].into_iter().any(is_allowed) {
-                shown.push(bucket);
+            for action in [Action::ListBucket, Action::GetBucketLocation] {
+                if call.is_allowed_by_identity(action, &bucket).await?
+                    || call.with_values(&top_level).is_allowed_by_identity(action, &bucket).await?
+                {
+                    shown.push(bucket);
+                    break;
+                }
             }
             call.env.yield_if_needed().await;
         }

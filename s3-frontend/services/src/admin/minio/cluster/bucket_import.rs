@@ -219,13 +219,15 @@ async fn import_setting(
             return Ok(());
         }
     }
-    if setting.name == "tagging"
-        && call.bucket_access(name).await?.info.document(BucketDocument::Abac).is_some()
-    {
-        if setting.read(call, name).await? != Some(document) {
+    if setting.name == "tagging" {
+        let bucket = call.bucket_access(name).await?;
+        if bucket.has_abac() && setting.read(call, name).await?.as_ref() == Some(&document) {
+            return Ok(());
+        }
+        // Without ABAC, only denials see the tags, so an import may add tags.
+        if bucket.has_abac() || !bucket.keeps_tags(&document)? {
             return Err(invalid("Policies can test the tags of this bucket. Set them with `mc tag set`."));
         }
-        return Ok(());
     }
     let targets = summaries(call);
     let bucket = name.to_owned();

@@ -1,5 +1,6 @@
 //! Accounts, users, groups, policies and access keys.
 
+use crate::AccessQuestion;
 use crate::QuotaUsage;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -246,37 +247,12 @@ pub enum IdentityRequest {
         name: String,
         definition: UserDefinition,
     },
-    /// Returns a [`Simulation`], which reports whether a user may perform an action, and why.
-    Simulate {
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        account: Option<String>,
-        /// The user to simulate. Empty to simulate an anonymous request. Not needed if `draft` is an identity
-        /// policy.
-        #[serde(default, skip_serializing_if = "String::is_empty")]
-        user: String,
-        /// The action to simulate, such as `s3:GetObject`.
-        action: String,
-        /// `bucket` or `bucket/key`; empty for actions on the account.
-        resource: String,
-        /// A policy that is not saved yet.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        draft: Option<PolicyDraft>,
-        /// The values of condition keys, such as `aws:SourceIp`. Keys that are not listed take their values
-        /// from this request.
-        #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-        conditions: BTreeMap<String, Vec<String>>,
-    },
-}
-
-/// A policy that is not saved yet, as a JSON document.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-#[serde(rename_all = "camelCase")]
-pub enum PolicyDraft {
-    /// An identity policy. The simulation is run for a user who has only this policy.
-    Identity(String),
-    /// A bucket policy, which the simulation uses instead of the bucket's current policy.
-    Bucket(String),
+    /// Returns a [`Simulation`](crate::Simulation), which reports whether one request would be allowed, and why.
+    /// The condition keys that the question does not list take their values from this request.
+    Simulate(AccessQuestion),
+    /// Returns an [`AccessCheck`](crate::AccessCheck) for all requests that fit the question. The condition keys
+    /// that the question does not list can have any value.
+    Check(AccessQuestion),
 }
 
 /// The identities of an account, keyed by name. No secrets are included.
@@ -680,17 +656,6 @@ pub struct PolicyInfo {
     pub attachments: u32,
     /// Whether this is a built-in policy, which every deployment has.
     pub is_builtin: bool,
-}
-
-/// The result of simulating a user's request against the policies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-#[serde(rename_all = "camelCase")]
-pub struct Simulation {
-    pub is_allowed: bool,
-    /// A human-readable reason for the result, such as the policy statement that determined it, or that no
-    /// statement allows the action.
-    pub reason: String,
 }
 
 #[cfg(test)]

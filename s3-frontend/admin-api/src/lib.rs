@@ -98,6 +98,7 @@
 #![allow(missing_docs, reason = "names that say everything need no comment")]
 
 mod access;
+mod access_check;
 mod activity;
 mod advice;
 mod background_work;
@@ -149,6 +150,7 @@ pub use access::{
     Ability, AccessEntry, AccessGrant, AccessHolder, AccessLink, AccessReport, BUCKET_ACCESS_PATH,
     FROM_PARAMETER, PUBLIC_ACCESS_PATH,
 };
+pub use access_check::{AccessAnswer, AccessCase, AccessCheck, AccessQuestion, PolicyDraft, Simulation};
 pub use activity::{ACTIVITY_PATH, Activity, LatencyCount, NodeActivity};
 pub use advice::{Concern, DrainState, FailingWork, Severity, StopCheck};
 pub use background_work::{BacklogInfo, ExpirationInfo, LateTarget, RepairInfo};
@@ -175,9 +177,8 @@ pub use folder_usage::{
 pub use identity::{
     ACCESS_KEY_PARAMETER, AccountInfo, AccountUsage, CreatedKey, Definition, GroupDefinition, GroupInfo,
     IDENTITIES_PATH, Identities, IdentityRequest, KeyInfo, LimitHolder, OpenIdProviderDefinition,
-    PERMISSIONS_PATH, PolicyDefinition, PolicyDraft, PolicyHolder, PolicyInfo, PublicAccessBlock, Quota,
-    RateLimits, RoleDefinition, SessionCredentials, Simulation, USERS_PATH, UserDefinition, UserInfo,
-    UserUsage,
+    PERMISSIONS_PATH, PolicyDefinition, PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, RateLimits,
+    RoleDefinition, SessionCredentials, USERS_PATH, UserDefinition, UserInfo, UserUsage,
 };
 pub use info::{
     AGE_MAX_PARAMETER, DamageInfo, FlushMode, INFO_PATH, KeyServiceFailure, MachineInfo,

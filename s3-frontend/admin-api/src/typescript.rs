@@ -82,6 +82,7 @@ fn one_line(declaration: &str) -> String {
 #[test]
 fn the_console_has_the_current_types() {
     let mut all = Declarations(Config::new().with_large_int("number"), BTreeMap::new());
+    all.visit::<api::AccessCheck>();
     all.visit::<api::AccessReport>();
     all.visit::<api::AccountInfo>();
     all.visit::<api::Activity>();
@@ -108,7 +109,6 @@ fn the_console_has_the_current_types() {
     all.visit::<api::ScrubChanged>();
     all.visit::<api::ServerInfo>();
     all.visit::<api::SharingInfo>();
-    all.visit::<api::Simulation>();
     all.visit::<api::SiteRequest>();
     all.visit::<api::Sites>();
     all.visit::<api::SlowRequest>();

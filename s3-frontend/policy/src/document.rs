@@ -163,7 +163,8 @@ impl Document {
     /// `tags` looks up. The result errs towards true, like the result of [`Document::may_allow_more_with`].
     pub fn may_allow_more_without_bucket_tags<'t>(&self, tags: impl Fn(&str) -> Option<&'t str>) -> bool {
         let mut grants = self.statements.iter().filter(|one| one.is_allow);
-        grants.any(|one| KeyName::OF_BUCKET_TAGS.into_iter().any(|name| one.may_favour(name, |_| None, &tags)))
+        grants
+            .any(|one| KeyName::OF_BUCKET_TAGS.into_iter().any(|name| one.may_favour(name, |_| None, &tags)))
     }
 
     /// Whether a decision needs the tags of the bucket.

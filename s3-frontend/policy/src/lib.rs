@@ -106,7 +106,7 @@ pub use groups::KNOWN_GROUPS_SUFFIX;
 pub use groups::{GROUPS_FILTER, UNKNOWN_MEMBERSHIPS, groups_filter};
 pub use key::{CLAIMS, ConditionKey, KeyName, SESSION_CLAIMS};
 pub use network::Network;
-pub use openings::{Acls, Opening, denies_all, openings};
+pub use openings::{Acls, Bounds, Opening, bounds, denies_all, openings};
 pub use request::{Context, Effort, Identity, IdentityKind, Principal, Request, Resource};
 pub use senders::Senders;
 pub use size::{check_managed_policy_size, policy_chars};

@@ -4,6 +4,7 @@
 //! What must hold:
 //! - Every request that [`decide`](crate::decide()) allows lies within one of the [`openings`]. So in doubt an
 //!   `Allow` applies, and a `Deny` is only an exception.
+//! - The decision of every request lies between the [`bounds`].
 //! - The statements are combined by the code that decides real requests.
 //! - An opening authorizes nothing.
 
@@ -13,7 +14,7 @@ use crate::document::{Document, Evaluation};
 use crate::key::KeyName;
 use crate::pattern::Outline;
 use crate::principal::{PrincipalMatch, Principals};
-use crate::request::{IdentityKind, Principal, Request, Resource};
+use crate::request::{IdentityKind, Principal, Request, Resource, S3_ARN_START};
 use crate::resource::{Keys, Overlap};
 use crate::senders::Senders;
 use crate::statement::Statement;
@@ -37,6 +38,19 @@ pub struct Opening {
     pub is_for_named: bool,
     /// The denials that may apply to some of the requests.
     pub exceptions: Vec<StatementRef>,
+}
+
+/// The decisions of the most and the least fortunate of many requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    /// If this is a denial, every request is denied.
+    pub best: Decision,
+    /// If this is a grant, every request is allowed.
+    pub worst: Decision,
+    /// The denials that may apply to some of the requests.
+    pub exceptions: Vec<StatementRef>,
+    /// Whether a statement that may apply depends on a condition key whose value differs between the requests.
+    pub depends_on_values: bool,
 }
 
 /// The part that access control lists have in a question.
@@ -73,7 +87,8 @@ struct Survey<'a> {
 
 /// Returns what the policies may allow `senders` to do with the action of `request`. If the action is one on
 /// objects, a bucket as the resource stands for all its objects, and a key that is empty or ends with a slash
-/// stands for all objects in that folder.
+/// stands for all objects in that folder. A bucket without a name stands for all buckets, and an ARN for all users,
+/// groups, roles and policies.
 ///
 /// The work is bounded by the [`Effort`](crate::Effort) of `request`.
 pub fn openings(
@@ -82,30 +97,41 @@ pub fn openings(
     senders: Senders,
     acls: Acls<'_>,
 ) -> Vec<Opening> {
-    let Some(whole) = scope_of(request) else { return Vec::new() };
+    let whole = scope_of(request);
     let found = Survey::new(request, policies, senders, acls).find(&whole);
     if request.effort.is_used_up() { vec![Opening::new(Reason::TooManyWildcards, &whole)] } else { found }
 }
 
 /// Whether a `Deny` certainly applies to all the requests about which [`openings`] would ask.
 pub fn denies_all(request: &Request<'_>, policies: &Policies<'_>, senders: Senders, acls: Acls<'_>) -> bool {
-    let Some(whole) = scope_of(request) else { return false };
-    let (decision, _) = Survey::new(request, policies, senders, acls).combine(None, &whole);
-    decision.is_refused() && !request.effort.is_used_up()
+    bounds(request, policies, senders, acls).best.is_refused()
 }
 
-/// Returns the bucket or the objects for which the resource of `request` stands.
-fn scope_of(request: &Request<'_>) -> Option<Outline> {
+/// Returns the bounds for the decisions of all the requests about which [`openings`] would ask.
+pub fn bounds(request: &Request<'_>, policies: &Policies<'_>, senders: Senders, acls: Acls<'_>) -> Bounds {
+    let found = Survey::new(request, policies, senders, acls).bounds(&scope_of(request));
+    if request.effort.is_used_up() {
+        let by = Reason::TooManyWildcards;
+        let (best, worst) = (Decision::Allowed { by }, Decision::Denied { by });
+        return Bounds { best, worst, exceptions: Vec::new(), depends_on_values: true };
+    }
+    found
+}
+
+/// Returns the names for which the resource of `request` stands.
+fn scope_of(request: &Request<'_>) -> Outline {
+    let outline = |start: &str, rest: &str| Outline { start: start.to_owned(), rest: rest.to_owned() };
     let (bucket, key) = match request.resource {
-        Resource::Bucket(bucket) => (bucket, ""),
+        // The ARN of the account ends with an asterisk, which is no wildcard there.
+        Resource::Account => return outline("*", ""),
+        Resource::Arn(_) | Resource::Bucket("") => return outline("", "*"),
+        Resource::Bucket(bucket) | Resource::AllObjects(bucket) => (bucket, ""),
         Resource::Object { bucket, key } => (bucket, key),
-        _ => return None,
     };
     if request.action.resource_type() != ResourceType::Object {
-        return Some(Outline { start: bucket.to_owned(), rest: String::new() });
+        return outline(bucket, "");
     }
-    let rest = if key.is_empty() || key.ends_with('/') { "*" } else { "" };
-    Some(Outline { start: format!("{bucket}/{key}"), rest: rest.to_owned() })
+    outline(&format!("{bucket}/{key}"), if key.is_empty() || key.ends_with('/') { "*" } else { "" })
 }
 
 impl Opening {
@@ -129,6 +155,11 @@ impl<'a> Survey<'a> {
         acls: Acls<'a>,
     ) -> Survey<'a> {
         let mut unknown = senders.unknown_keys(&request.principal);
+        if matches!(request.resource, Resource::Arn(_) | Resource::Bucket("")) {
+            // These keys describe the resource, which is not known.
+            unknown.extend(KeyName::OF_BUCKET_TAGS);
+            unknown.extend([KeyName::AwsResourceAccount, KeyName::Other]);
+        }
         unknown.retain(|name| !request.context.is_fixed(*name));
         if !matches!(acls, Acls::Disabled) {
             // An object can belong to another account than its bucket.
@@ -181,6 +212,18 @@ impl<'a> Survey<'a> {
         Keys { scope, request: self.request, unknown: &self.unknown }
     }
 
+    /// Returns how much of `scope` the resources of a statement include.
+    fn overlap(&self, one: &Relevant<'_>, scope: &Outline) -> Overlap {
+        if matches!(self.request.resource, Resource::Account) {
+            let arn = format!("{S3_ARN_START}{}", scope.start);
+            let is_about = one.statement.is_about_resource(Some(arn.as_bytes()), self.request);
+            return if is_about { Overlap::All } else { Overlap::Nothing };
+        }
+        let resources = one.statement.resources.as_ref();
+        resources
+            .map_or(Overlap::All, |resources| resources.overlap(&self.keys(scope), !one.statement.is_allow))
+    }
+
     /// Tries each `Allow` that can give access by itself, with each of its resources.
     fn find(&self, whole: &Outline) -> Vec<Opening> {
         let is_of_acl = self.acl.is_some();
@@ -199,9 +242,10 @@ impl<'a> Survey<'a> {
             if !gives_access {
                 continue;
             }
-            let scopes = match &candidate.statement.resources {
-                Some(resources) => resources.scopes(&self.keys(whole)),
-                None => vec![whole.clone()],
+            let scopes = match (self.overlap(candidate, whole), &candidate.statement.resources) {
+                (Overlap::Nothing, _) => continue,
+                (Overlap::Part, Some(resources)) => resources.scopes(&self.keys(whole)),
+                _ => vec![whole.clone()],
             };
             for scope in &scopes {
                 if self.request.effort.is_used_up() {
@@ -217,10 +261,7 @@ impl<'a> Survey<'a> {
     /// returns the denials that may apply to some of these requests.
     fn combine(&self, candidate: Option<&Relevant<'_>>, scope: &Outline) -> (Decision, Vec<StatementRef>) {
         let exceptions = RefCell::new(Vec::new());
-        let overlap = |one: &Relevant<'_>| match &one.statement.resources {
-            Some(resources) => resources.overlap(&self.keys(scope)),
-            None => Overlap::All,
-        };
+        let overlap = |one: &Relevant<'_>| self.overlap(one, scope);
         let evaluate = |_: &Document, policy: PolicyRef| {
             self.request.effort.spend(1 + self.relevant.len() / 4);
             let mut evaluation = Evaluation::default();
@@ -247,10 +288,58 @@ impl<'a> Survey<'a> {
             }
             evaluation
         };
+        let decision = self.decide_by(evaluate);
+        (decision, exceptions.into_inner())
+    }
+
+    fn decide_by(&self, evaluate: impl Fn(&Document, PolicyRef) -> Evaluation) -> Decision {
         // An access control list takes the place of the bucket policy, which need not exist.
         let policies = Policies { resource: self.policies.resource.or(self.acl), ..*self.policies };
-        let decision = decide_by(self.request, &policies, evaluate);
-        (decision, exceptions.into_inner())
+        decide_by(self.request, &policies, evaluate)
+    }
+
+    /// Decides the requests for `scope` twice: once with every doubt resolved in their favour, and once against them.
+    fn bounds(&self, scope: &Outline) -> Bounds {
+        // The statements that may apply, and whether each certainly applies to all the requests.
+        let mut meeting = Vec::new();
+        for one in &self.relevant {
+            match self.overlap(one, scope) {
+                Overlap::Nothing => {}
+                overlap => {
+                    meeting.push((one, overlap == Overlap::All && !one.has_condition && !one.is_for_some))
+                }
+            }
+        }
+        let decide = |is_best: bool| {
+            self.decide_by(|_, policy| {
+                let mut evaluation = Evaluation::default();
+                for &(one, is_certain) in meeting.iter().filter(|(one, _)| one.at.policy == policy) {
+                    // If the question is what an access control list allows, the identity's own grants do not count.
+                    let is_left_out = one.statement.is_allow
+                        && self.acl.is_some()
+                        && !self.is_foreign
+                        && matches!(policy, PolicyRef::Identity(_));
+                    if is_left_out || (!is_certain && one.statement.is_allow != is_best) {
+                        continue;
+                    }
+                    if !one.statement.is_allow {
+                        evaluation.deny.get_or_insert(one.at.number);
+                    } else if evaluation.allow.is_none_or(|(matched, _)| matched < one.matched) {
+                        evaluation.allow = Some((one.matched, one.at.number));
+                    }
+                }
+                evaluation
+            })
+        };
+        let denials = meeting.iter().filter(|(one, _)| !one.statement.is_allow);
+        let has_variable =
+            |one: &Relevant<'_>| one.statement.resources.as_ref().is_some_and(|all| all.uses(&self.unknown));
+        Bounds {
+            best: decide(true),
+            worst: decide(false),
+            exceptions: denials.map(|(one, _)| one.at).take(EXCEPTIONS_MAX).collect(),
+            depends_on_values: meeting.iter().any(|(one, _)| one.has_condition || has_variable(one)),
+        }
     }
 
     /// Returns the opening that `candidate` makes for `scope`, if it makes one.

@@ -54,9 +54,9 @@ impl Fingerprint {
     }
 }
 
-/// A set of objects, or one bucket, about which [`openings`](crate::openings()) asks.
+/// A set of objects, buckets or IAM entities about which [`openings`](crate::openings()) asks.
 pub(crate) struct Keys<'a> {
-    /// The names, in the form `bucket` or `bucket/key`.
+    /// The names, as in the last field of an ARN: `bucket`, `bucket/key` or `user/name`.
     pub(crate) scope: &'a Outline,
     pub(crate) request: &'a Request<'a>,
     /// The condition keys whose values `request` does not stand for.
@@ -71,6 +71,7 @@ pub(crate) enum Overlap {
     All,
 }
 
+const IAM_ARN_START: &str = "arn:aws:iam::";
 const S3_SCOPE: [&str; 5] = ["arn", "aws", "s3", "", ""];
 /// Name prefixes of the S3 resources at AWS whose ARNs contain a region or an account, unlike those of
 /// buckets and objects.
@@ -124,9 +125,16 @@ impl Resources {
         !self.is_not && self.list.iter().any(|one| one.is_s3 && has_all(one))
     }
 
-    /// Returns how many of `keys` the resources include.
-    pub(crate) fn overlap(&self, keys: &Keys<'_>) -> Overlap {
-        match self.list.iter().map(|pattern| pattern.overlap(keys)).max().unwrap_or(Overlap::Nothing) {
+    /// Returns to how many of `keys` a statement with these resources applies.
+    pub(crate) fn overlap(&self, keys: &Keys<'_>, is_denial: bool) -> Overlap {
+        let match_denies = is_denial != self.is_not;
+        let of_pattern = |pattern: &ResourcePattern| match pattern.overlap(keys) {
+            Overlap::Nothing if match_denies && pattern.may_match_in_doubt(keys, self.is_not) => {
+                Overlap::Part
+            }
+            overlap => overlap,
+        };
+        match self.list.iter().map(of_pattern).max().unwrap_or(Overlap::Nothing) {
             Overlap::Nothing if self.is_not => Overlap::All,
             Overlap::All if self.is_not => Overlap::Nothing,
             listed => listed,
@@ -135,16 +143,11 @@ impl Resources {
 
     /// Returns outlines that together cover all of `keys` that the resources of an `Allow` include.
     pub(crate) fn scopes(&self, keys: &Keys<'_>) -> Vec<Outline> {
-        match self.overlap(keys) {
-            Overlap::Nothing => Vec::new(),
-            Overlap::Part if !self.is_not => {
-                let meeting = self.list.iter().filter(|pattern| pattern.overlap(keys) != Overlap::Nothing);
-                meeting
-                    .filter_map(|pattern| pattern.arn.resource().outline(keys.request, keys.unknown))
-                    .collect()
-            }
-            Overlap::Part | Overlap::All => vec![keys.scope.clone()],
+        if self.is_not {
+            return vec![keys.scope.clone()];
         }
+        let meeting = self.list.iter().filter(|pattern| pattern.overlap(keys) != Overlap::Nothing);
+        meeting.filter_map(|pattern| pattern.arn.resource().outline(keys.request, keys.unknown)).collect()
     }
 
     pub(crate) fn fingerprint(&self) -> Fingerprint {
@@ -242,19 +245,45 @@ impl ResourcePattern {
         (is_valid && !has_early_variable).then_some(ResourcePattern { arn, text, is_s3 })
     }
 
-    /// Returns how many of `keys` the pattern matches. Wildcards before the ARN's last field match no colons
-    /// here. For a real request they match colons only to take access away.
+    /// Whether one of the doubtful cases of [`Resources::contain`] may take access to some of `keys` away.
+    fn may_match_in_doubt(&self, keys: &Keys<'_>, is_not: bool) -> bool {
+        let Keys { scope, request, unknown } = *keys;
+        let pattern = self.arn.resource();
+        let lacks_variable = || pattern.outline(request, unknown).is_none();
+        if is_not && self.is_s3 && pattern.matches_some_with(scope.start.as_bytes()) && lacks_variable() {
+            return true;
+        }
+        let Some(text) = &self.text else { return false };
+        if matches!(request.resource, Resource::Arn(_)) {
+            return text.matches_some_with(IAM_ARN_START.as_bytes());
+        }
+        let arn = format!("{S3_ARN_START}{}", scope.start);
+        if scope.rest.is_empty() && !text.uses(unknown) {
+            text.matches(arn.as_bytes(), request) != Some(false)
+        } else {
+            text.matches_some_with(arn.as_bytes())
+        }
+    }
+
+    /// Returns how many of `keys` the pattern matches, if wildcards before the ARN's last field match no colons.
     fn overlap(&self, keys: &Keys<'_>) -> Overlap {
         let Keys { scope, request, unknown } = *keys;
         let pattern = self.arn.resource();
-        if !self.is_s3 || !request.effort.step() {
+        let is_of_iam = matches!(request.resource, Resource::Arn(_));
+        let fields = self.arn.scope();
+        let has_service = if is_of_iam {
+            fields.iter().zip(IAM_ARN_START.split(':').take(4)).all(|(pattern, field)| pattern.accepts(field))
+        } else {
+            self.is_s3
+        };
+        if !has_service || !request.effort.step() {
             return Overlap::Nothing;
         }
         if !pattern.outline(request, unknown).is_some_and(|outline| outline.may_meet(scope)) {
             return Overlap::Nothing;
         }
         let start = scope.start.as_bytes();
-        if pattern.uses(unknown) {
+        if pattern.uses(unknown) || (is_of_iam && !fields[4].accepts(request.resource_account)) {
             Overlap::Part
         } else if scope.rest.is_empty() {
             if pattern.matches(start, request) == Some(true) { Overlap::All } else { Overlap::Nothing }

@@ -163,7 +163,10 @@ impl Statement {
         if !self.actions.contains(request.action) {
             return None;
         }
-        if request.action == Action::CreateLink && !self.forbids_links_in_forks && request.context.is_for_fork() {
+        if request.action == Action::CreateLink
+            && !self.forbids_links_in_forks
+            && request.context.is_for_fork()
+        {
             return None;
         }
         let matched = self.applies_as_seen(s3_arn, request);
@@ -263,14 +266,6 @@ impl Statement {
 
     /// Whether the statement's resources and conditions match the request.
     fn is_about(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> bool {
-        let is_about = |resources: &Resources| {
-            // Admin API requests carry no user or policy ARN to compare with the resources. An unknown
-            // resource grants no access: a `Deny` applies, and an `Allow` does not.
-            if (!self.is_allow || resources.is_not()) && resources.concern_admin_api(request.action) {
-                return !self.is_allow;
-            }
-            resources.contain(s3_arn, request, !self.is_allow)
-        };
         let holds = |condition: &Condition| {
             // Admin API requests carry neither the tags of users and policies nor the `iam:` condition keys.
             // A condition on such a key holds for a `Deny` and fails for an `Allow`.
@@ -290,7 +285,18 @@ impl Statement {
                 condition.holds(request, !self.is_allow)
             }
         };
-        self.resources.as_ref().is_none_or(is_about) && self.conditions.iter().all(holds)
+        self.is_about_resource(s3_arn, request) && self.conditions.iter().all(holds)
+    }
+
+    /// Whether the statement's resources match the request.
+    pub(crate) fn is_about_resource(&self, s3_arn: Option<&[u8]>, request: &Request<'_>) -> bool {
+        let Some(resources) = &self.resources else { return true };
+        // Admin API requests carry no user or policy ARN to compare with the resources. An unknown resource grants
+        // no access: a `Deny` applies, and an `Allow` does not.
+        if (!self.is_allow || resources.is_not()) && resources.concern_admin_api(request.action) {
+            return !self.is_allow;
+        }
+        resources.contain(s3_arn, request, !self.is_allow)
     }
 
     /// Returns the keys of the statement's policy variables that have no default value.

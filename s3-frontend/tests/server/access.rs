@@ -779,9 +779,7 @@ fn without_abac_a_denial_applies_with_the_tags_of_a_bucket_and_without_them() {
         root.put("/plain", "").await.expect(200);
         let mut alice = user(&fixture, "alice", &[]).await;
         let grant = json!({ "Effect": "Allow", "Action": ["s3:GetObject", "s3:ListBucket", "admin:*"], "Resource": "*" });
-        let when = |operator: &str, key: &str, value: &str| {
-            json!({ "Effect": "Deny", "Action": "*", "Resource": "*", "Condition": { operator: { key: value } } })
-        };
+        let when = |operator: &str, key: &str, value: &str| json!({ "Effect": "Deny", "Action": "*", "Resource": "*", "Condition": { operator: { key: value } } });
         put_policy(&fixture, "own", [&grant]).await;
         let attach = [("UserName", "alice"), ("PolicyArn", "arn:aws:iam::000000000000:policy/own")];
         root.query("iam", "AttachUserPolicy", &attach).await.expect(200);
@@ -798,7 +796,10 @@ fn without_abac_a_denial_applies_with_the_tags_of_a_bucket_and_without_them() {
         }
         assert_eq!(alice.get("/").await.expect(200).elements("Name"), ["plain"]);
         let administered = alice.get("/buckets/admin/v1/buckets").await.expect(200).text();
-        assert!(administered.contains(r#""plain""#) && !administered.contains(r#""bucket""#), "{administered}");
+        assert!(
+            administered.contains(r#""plain""#) && !administered.contains(r#""bucket""#),
+            "{administered}"
+        );
     });
 }
 
@@ -895,7 +896,9 @@ fn protect_a_tag(abac: &'static str) {
         let mut alice = user(&fixture, "alice", &["keep"]).await;
         let tag = |key: &str, value: &str| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>");
         let set = |tags: String| format!("<Tagging><TagSet>{tags}</TagSet></Tagging>");
-        root.put("/bucket?abac", format!("<AbacStatus><Status>{abac}</Status></AbacStatus>")).await.expect(200);
+        root.put("/bucket?abac", format!("<AbacStatus><Status>{abac}</Status></AbacStatus>"))
+            .await
+            .expect(200);
         root.put("/bucket?tagging", set(tag("class", "secret"))).await.expect(204);
         alice.delete("/bucket?tagging").await.expect_error(403, "AccessDenied");
         for tags in [String::new(), tag("team", "red"), tag("class", "open")] {

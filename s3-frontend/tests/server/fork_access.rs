@@ -3,7 +3,7 @@
 use crate::access::{anonymous, policy_of, put_policy, user, user_with};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{with_bucket, with_server};
-use buckets_admin_api::{LINKS_PATH, LinkInfo, PUBLIC_ACCESS_PATH};
+use buckets_admin_api::{LINKS_PATH, LinkInfo, LinkState, Links, PUBLIC_ACCESS_PATH};
 use serde_json::json;
 
 fn fork() -> Request {
@@ -74,12 +74,16 @@ fn a_denial_of_links_in_the_source_ends_the_links_in_its_forks() {
         root.send(fork()).await.expect(200);
         let second = Request::new("PUT", "/second").header("x-tigris-fork-source-bucket", "fork");
         root.send(second).await.expect(200);
-        let made: LinkInfo = serde_json::from_slice(&link(&mut bob, "second", "secret").await.expect(200).body).unwrap();
+        let made: LinkInfo =
+            serde_json::from_slice(&link(&mut bob, "second", "secret").await.expect(200).body).unwrap();
         let mut expect = async |works: bool| {
             let visit = anonymous(&fixture, "GET", made.path.as_deref().unwrap(), "").await;
             assert_eq!(visit.status == 200, works);
             let report = fixture.client().await.get(PUBLIC_ACCESS_PATH).await.expect(200).text();
             assert_eq!(report.contains(&made.name), works, "{report}");
+            let listed: Links = serde_json::from_slice(&bob.get(LINKS_PATH).await.expect(200).body).unwrap();
+            let state = listed.links.iter().find(|link| link.name == made.name).unwrap().state;
+            assert_eq!(state == LinkState::Works, works);
             let reply = link(&mut bob, "fork", "secret").await.expect(if works { 200 } else { 403 });
             assert!(works || reply.text().contains("arn:aws:s3:::bucket/secret"), "{}", reply.text());
             link(&mut bob, "fork", "open").await.expect(200);
@@ -106,7 +110,10 @@ fn a_fork_has_the_tags_of_a_source_without_abac_and_further_tags() {
         let tagging = format!("<Tagging><TagSet>{}</TagSet></Tagging>", tag("class", "secret"));
         root.put("/bucket?tagging", tagging).await.expect(204);
         for (key, status) in [("class", 400), ("Class", 400), ("team", 200)] {
-            let body = format!("<CreateBucketConfiguration><Tags>{}</Tags></CreateBucketConfiguration>", tag(key, "open"));
+            let body = format!(
+                "<CreateBucketConfiguration><Tags>{}</Tags></CreateBucketConfiguration>",
+                tag(key, "open")
+            );
             root.send(fork().body(body)).await.expect(status);
         }
         assert_eq!(root.get("/fork?tagging").await.expect(200).elements("Value"), ["secret", "open"]);

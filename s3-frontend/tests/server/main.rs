@@ -4,6 +4,7 @@
 #![expect(unreachable_pub, reason = "the modules of a test have no outside")]
 
 mod access;
+mod access_check;
 mod addressing;
 mod admin;
 mod audit;
@@ -60,6 +61,7 @@ mod provider_groups;
 mod proxies;
 mod quotas;
 mod reach;
+mod reach_seeded;
 mod recent_renames;
 mod replication;
 mod rewind;

@@ -1,10 +1,9 @@
-//! The reports of who can reach what, and their agreement with real requests.
+//! The reports of who can reach what.
 
 use crate::access::{IDENTITIES, account, anonymous, identities, policy_of, put_policy, user, user_with};
 use crate::client::{Client, Request};
-use crate::fixture::{Fixture, VERSIONED, with_bucket, with_options};
+use crate::fixture::{VERSIONED, with_bucket, with_options};
 use crate::senders::{Keys, sign_in, with_providers};
-use crate::sts::trust;
 use buckets_admin_api::{
     Ability, AccessEntry, AccessGrant, AccessHolder, AccessLink, AccessReport, BUCKET_ACCESS_PATH,
     LINKS_PATH, LinkInfo, PUBLIC_ACCESS_PATH,
@@ -12,16 +11,14 @@ use buckets_admin_api::{
 use buckets_policy::starts_with_pattern;
 use buckets_s3_core::server::Options;
 use serde_json::{Value, json};
-use std::cell::RefCell;
 use std::time::Duration;
 
 const OWN: &str = "000000000000";
 const WEBSITE: &str =
     "<WebsiteConfiguration><IndexDocument><Suffix>index.html</Suffix></IndexDocument></WebsiteConfiguration>";
-const KEYS: [&str; 5] = ["a/1", "a/2.jpg", "b/1", "home/alice/1", "home/bob/1"];
 
 /// Returns the entries of all pages of a report: of `bucket`, or of what strangers can reach.
-async fn report(client: &mut Client, bucket: Option<&str>) -> Vec<AccessEntry> {
+pub async fn report(client: &mut Client, bucket: Option<&str>) -> Vec<AccessEntry> {
     let mut entries = Vec::new();
     let mut next = Some(String::new());
     while let Some(from) = next {
@@ -401,278 +398,11 @@ fn people_of_a_provider_and_roles_that_trust_everybody_are_listed() {
     });
 }
 
-/// Somebody who sends real requests, and the entries that must account for these requests.
-struct Sender {
-    /// The access key, the secret key and the session token. `None` for unsigned requests.
-    keys: Option<(String, String, Option<String>)>,
-    entries: Vec<(AccessHolder, String)>,
-}
-
-impl Sender {
-    async fn is_allowed(&self, fixture: &Fixture, method: &str, target: &str, referer: &str) -> bool {
-        let reply = match &self.keys {
-            Some((access_key, secret_key, token)) => {
-                let mut client = fixture.client_of(access_key, secret_key).await;
-                client.session_token = token.clone();
-                client.send(Request::new(method, target).header("referer", referer)).await
-            }
-            None => {
-                let mut client = fixture.client().await;
-                let head = format!(
-                    "{method} {target} HTTP/1.1\r\nHost: h\r\nReferer: {referer}\r\nContent-Length: 0\r\n\r\n"
-                );
-                client.write(head).await;
-                client.reply(method).await
-            }
-        };
-        assert!(reply.status < 300 || reply.status == 403, "{method} {target}: {}", reply.text());
-        reply.status < 300
-    }
-}
-
-fn pick<'a, T>(fixture: &Fixture, choices: &'a [T]) -> &'a T {
-    &choices[(fixture.env.random_u64() % choices.len() as u64) as usize]
-}
-
-/// Returns a random policy: for the bucket if there are `principals` to choose from, and otherwise for an identity.
-fn random_policy(fixture: &Fixture, principals: &[Value]) -> String {
-    let actions = [
-        json!("s3:*"),
-        json!("s3:GetObject"),
-        json!(["s3:Get*", "s3:ListBucket"]),
-        json!(["s3:PutObject", "s3:DeleteObjectVersion"]),
-        json!("s3:Put*"),
-    ];
-    let keys =
-        ["*", "*", "a/*", "a/1", "?/1", "*.jpg", "home/*", "home/${aws:username}/*", "${aws:Referer}/*"];
-    let conditions = [
-        json!({ "StringEquals": { "aws:Referer": "a" } }),
-        json!({ "StringNotEquals": { "aws:Referer": "a" } }),
-        json!({ "StringEquals": { "aws:username": "alice" } }),
-        json!({ "StringNotEquals": { "aws:PrincipalAccount": OWN } }),
-        json!({ "StringEquals": { "aws:PrincipalType": "User" } }),
-        json!({ "StringLike": { "aws:userid": "*:me" } }),
-        json!({ "Null": { "aws:PrincipalArn": "true" } }),
-    ];
-    let mut statements = Vec::new();
-    for number in 0..*pick(fixture, &[1, 2, 3, 5]) {
-        let effect = if number == 0 { "Allow" } else { *pick(fixture, &["Allow", "Deny"]) };
-        let mut statement = json!({ "Effect": effect });
-        let element = |name: &str| format!("{}{name}", pick(fixture, &["", "", "", "Not"]));
-        statement[element("Action")] = pick(fixture, &actions).clone();
-        let buckets: &[&str] =
-            if principals.is_empty() { &["bucket", "bucket", "buck*", "*", "other"] } else { &["bucket"] };
-        let bucket = format!("arn:aws:s3:::{}", pick(fixture, buckets));
-        let mut resources = vec![format!("{bucket}/{}", pick(fixture, &keys))];
-        if *pick(fixture, &[true, true, false]) {
-            resources.push(bucket);
-        }
-        statement[element("Resource")] = json!(resources);
-        if !principals.is_empty() {
-            let name = if effect == "Deny" { element("Principal") } else { "Principal".to_owned() };
-            statement[name] = pick(fixture, principals).clone();
-        }
-        if *pick(fixture, &[true, false, false]) {
-            statement["Condition"] = pick(fixture, &conditions).clone();
-        }
-        statements.push(statement);
-    }
-    policy_of(statements)
-}
-
 /// Whether a grant includes `action` on `resource`. A variable that the report has not resolved can be any text.
-fn covers(grant: &AccessGrant, action: &str, resource: &str) -> bool {
-    let pattern = grant.resource.replace("${aws:Referer}", "*").replace("${aws:username}", "*");
+pub fn covers(grant: &AccessGrant, action: &str, resource: &str) -> bool {
+    let pattern = ["${aws:Referer}", "${aws:username}", "${s3:BucketTag/class}"]
+        .iter()
+        .fold(grant.resource.clone(), |pattern, variable| pattern.replace(variable, "*"));
     grant.actions.iter().any(|known| known == action)
         && starts_with_pattern(&format!("{resource}\n"), &format!("{pattern}\n"))
-}
-
-/// Creates two users, a group, a role and another account with a user. Returns senders of each kind, and the
-/// principals that bucket policies can name.
-async fn population(fixture: &Fixture, root: &mut Client) -> (Vec<Sender>, Vec<Value>) {
-    for name in ["alice", "staff", "worker"] {
-        put_policy(fixture, name, json!([{ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" }]))
-            .await;
-    }
-    user(fixture, "alice", &["alice"]).await;
-    user(fixture, "bob", &[]).await;
-    identities(fixture, json!({ "addToGroup": { "group": "staff", "users": ["bob"] } })).await;
-    let arn = |name: &str| format!("arn:aws:iam::{OWN}:{name}");
-    let of_staff = arn("policy/staff");
-    let of_worker = arn("policy/worker");
-    let role = arn("role/worker");
-    let trusting = trust(OWN);
-    for (action, parameters) in [
-        ("AttachGroupPolicy", [("GroupName", "staff"), ("PolicyArn", of_staff.as_str())]),
-        ("CreateRole", [("RoleName", "worker"), ("AssumeRolePolicyDocument", trusting.as_str())]),
-        ("AttachRolePolicy", [("RoleName", "worker"), ("PolicyArn", of_worker.as_str())]),
-    ] {
-        root.query("iam", action, &parameters).await.expect(200);
-    }
-    let assume = [("RoleArn", role.as_str()), ("RoleSessionName", "me")];
-    let session = root.query("sts", "AssumeRole", &assume).await.expect(200);
-    let (tenant, _) = account(fixture, "tenant").await;
-    let add = json!({ "addUser": { "account": tenant, "name": "carol", "policies": ["readwrite"] } });
-    let carol = identities(fixture, add).await;
-
-    let of_user = |name: &str| Some((name.to_owned(), "secret-of-user".to_owned(), None));
-    let of_session = |name: &str| session.element(name).unwrap();
-    let of_carol = |name: &str| carol[name].as_str().unwrap().to_owned();
-    let senders = vec![
-        Sender { keys: None, entries: Vec::new() },
-        Sender { keys: of_user("alice"), entries: vec![(AccessHolder::User, "alice".to_owned())] },
-        Sender { keys: of_user("bob"), entries: vec![(AccessHolder::User, "bob".to_owned())] },
-        Sender {
-            keys: Some((
-                of_session("AccessKeyId"),
-                of_session("SecretAccessKey"),
-                Some(of_session("SessionToken")),
-            )),
-            entries: vec![(AccessHolder::Role, "worker".to_owned())],
-        },
-        Sender {
-            keys: Some((of_carol("accessKey"), of_carol("secretKey"), None)),
-            entries: vec![(AccessHolder::AnyAccount, String::new()), (AccessHolder::Account, tenant.clone())],
-        },
-    ];
-    let named = [
-        "*".to_owned(),
-        "*".to_owned(),
-        OWN.to_owned(),
-        arn("user/alice"),
-        role.clone(),
-        format!("arn:aws:sts::{OWN}:assumed-role/worker/me"),
-        format!("arn:aws:iam::{tenant}:user/carol"),
-        tenant,
-    ];
-    (senders, named.iter().map(|name| json!({ "AWS": name })).collect())
-}
-
-/// Every allowed request lies within a grant. A grant without limits in the sender's own entry is allowed.
-#[test]
-fn reports_agree_with_real_requests_under_random_policies() {
-    let accepted = &RefCell::new(String::new());
-    for seed in 0..4 {
-        with_options(seed, Options::default(), |fixture| async move {
-            let mut root = fixture.client().await;
-            let has_acls = seed == 3;
-            let ownership = if has_acls { "ObjectWriter" } else { "BucketOwnerEnforced" };
-            root.send(Request::new("PUT", "/bucket").header("x-amz-object-ownership", ownership))
-                .await
-                .expect(200);
-            root.put("/bucket?versioning", VERSIONED).await.expect(200);
-            let mut requests = vec![
-                ("s3:ListBucket", "bucket".to_owned(), "GET", "/bucket".to_owned()),
-                (
-                    "s3:PutLifecycleConfiguration",
-                    "bucket".to_owned(),
-                    "DELETE",
-                    "/bucket?lifecycle".to_owned(),
-                ),
-            ];
-            for key in KEYS {
-                let resource = format!("bucket/{key}");
-                let path = format!("/bucket/{key}");
-                root.put(&path, "").await.expect(200);
-                requests.push(("s3:GetObject", resource.clone(), "GET", path.clone()));
-                requests.push((
-                    "s3:DeleteObjectVersion",
-                    resource.clone(),
-                    "DELETE",
-                    format!("{path}?versionId=null"),
-                ));
-                requests.push(("s3:PutObject", resource, "PUT", path));
-            }
-            let (senders, principals) = population(&fixture, &mut root).await;
-            let mut allowed = 0;
-            let mut denied = 0;
-            for _ in 0..10 {
-                let mut root = fixture.client().await;
-                let mut policies = Vec::new();
-                if has_acls {
-                    // The policy of the previous round may deny these changes.
-                    root.delete("/bucket?policy").await.expect(204);
-                    let paths = KEYS.map(|key| format!("/bucket/{key}"));
-                    for target in paths.iter().map(String::as_str).chain(["/bucket?acl"]) {
-                        let acl = *pick(
-                            &fixture,
-                            &["private", "public-read", "public-read-write", "authenticated-read"],
-                        );
-                        root.send(Request::new("PUT", target).header("x-amz-acl", acl)).await.expect(200);
-                        policies.push(format!("{target}: {acl}"));
-                    }
-                }
-                // The server refuses some random policies, such as those with a restriction that has no effect.
-                for name in ["alice", "staff", "worker", "bucket"] {
-                    loop {
-                        let is_of_bucket = name == "bucket";
-                        let text =
-                            random_policy(&fixture, if is_of_bucket { principals.as_slice() } else { &[] });
-                        let reply = if is_of_bucket {
-                            root.put("/bucket?policy", text.as_str()).await
-                        } else {
-                            let put = json!({ "putPolicy": { "name": name, "text": text } });
-                            root.post(IDENTITIES, put.to_string()).await
-                        };
-                        if reply.status < 300 {
-                            policies.push(format!("{name}: {text}"));
-                            break;
-                        }
-                        assert_eq!(reply.status, 400, "{}", reply.text());
-                    }
-                }
-                accepted.borrow_mut().push_str(&policies.concat());
-                let entries = report(&mut root, Some("bucket")).await;
-                let public = report(&mut root, None).await;
-                let of_anybody = |entries: &[AccessEntry]| {
-                    entries.iter().find(|entry| entry.kind == AccessHolder::Anybody).cloned()
-                };
-                assert_eq!(of_anybody(&public), of_anybody(&entries), "{policies:#?}");
-                for sender in &senders {
-                    for (action, resource, method, target) in &requests {
-                        let referer = *pick(&fixture, &["a", "b"]);
-                        let is_allowed = sender.is_allowed(&fixture, method, target, referer).await;
-                        let mut is_possible = false;
-                        let mut is_certain = false;
-                        for entry in &entries {
-                            let is_of_all = entry.kind == AccessHolder::Anybody;
-                            let is_named = sender.entries.contains(&(entry.kind, entry.name.clone()));
-                            let is_own = if is_of_all {
-                                sender.keys.is_none()
-                            } else {
-                                is_named && entry.kind != AccessHolder::AnyAccount
-                            };
-                            for grant in entry.grants.iter().filter(|grant| covers(grant, action, resource)) {
-                                is_possible |= is_of_all || is_named;
-                                // With ACLs, a bucket policy does not hold for the objects of other accounts.
-                                is_certain |= is_own
-                                    && !has_acls
-                                    && grant.limits.is_empty()
-                                    && !grant.resource.contains('$');
-                            }
-                        }
-                        assert!(
-                            if is_allowed { is_possible } else { !is_certain },
-                            "seed {seed}: {:?} {method} {target} with the referer {referer} is allowed: {is_allowed}\n{policies:#?}\n{entries:#?}",
-                            sender.entries
-                        );
-                        allowed += u32::from(is_allowed);
-                        denied += u32::from(!is_allowed);
-                    }
-                }
-            }
-            assert!(allowed > 20 && denied > 20, "seed {seed}: {allowed} allowed, {denied} denied");
-        });
-    }
-    for part in [
-        "public-read-write",
-        "Condition",
-        "NotAction",
-        "NotResource",
-        "NotPrincipal",
-        "${aws:",
-        "role/worker",
-    ] {
-        assert!(accepted.borrow().contains(part), "no accepted policy has {part}");
-    }
 }

@@ -763,7 +763,7 @@ def test_policies_are_tried_while_they_are_typed(page, server, bucket):
     text.fill(json.dumps(policy).replace("Allow", "Permit"))
     expect(dialog.get_by_role("alert")).to_contain_text("Effect")
     # The policy is not about one of the users.
-    assert any("simulate" in body for body in sent) and not any("listUsers" in body for body in sent), sent
+    assert any('"check"' in body for body in sent) and not any("listUsers" in body for body in sent), sent
 
 
 @pytest.mark.without_server

@@ -2,6 +2,7 @@
 
 import datetime
 import json
+import re
 import os
 import pathlib
 import urllib.parse
@@ -230,6 +231,13 @@ def test_the_console_and_bucketsctl_show_who_can_reach_what(page, minio_like, bu
     for start in ("", "s3://", "arn:aws:s3:::"):
         checked = node.control("access", "check", bucket, "s3:PutObject", f"{start}{bucket}/key", check=True)
         assert checked.stdout == "allowed: statement 1 of policy readwrite\n"
+    partly = f"depends: only these requests may be allowed\n  {bucket}/open/* by statement 1 of the bucket policy\n"
+    checked = node.control("access", "check", "-", "s3:GetObject", bucket)
+    assert (checked.returncode, checked.stdout) == (3, partly)
+    for key, code, answer in [("open/", 0, "yes"), ("/open/a", 0, "yes"), ("closed", 0, "no"), ("", 3, "depends")]:
+        checked = node.control("access", "check", "-", "s3:GetObject", f"{bucket}/{key}", "--json")
+        found = json.loads(checked.stdout)
+        assert (checked.returncode, found["answer"], found["isAllowed"]) == (code, answer, answer == "yes"), key
 
     sign_in(page, node.access_key, node.secret_key, node.endpoint)
     page.get_by_role("heading", name="Overview").wait_for()
@@ -242,6 +250,16 @@ def test_the_console_and_bucketsctl_show_who_can_reach_what(page, minio_like, bu
     row = page.get_by_role("table", name=f"Who can reach {bucket}").get_by_role("row").filter(has_text=f"User {bucket}")
     expect(row).to_contain_text("Destroy versions")
     expect(page.get_by_role("heading", name="May this user do that?")).to_be_visible()
+
+    denial = for_everybody("s3:GetObject", f"{bucket}/hr/*") | {"Effect": "Deny"}
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(denial))
+    page.get_by_role("combobox", name="User").click()
+    page.get_by_role("option", name=bucket, exact=True).click()
+    page.get_by_role("combobox", name="Bucket, folder or object").fill(f"{bucket}/")
+    page.get_by_role("button", name="Check").click()
+    answers = page.get_by_role("table", name=f"What {bucket} may do").get_by_role("row")
+    expect(answers.filter(has_text="Read objects")).to_contain_text(re.compile(f"Depends.*unless .*{bucket}/hr/"))
+    expect(answers.filter(has_text="Delete objects")).to_contain_text("Yes")
 
 
 def test_a_block_that_the_user_cannot_read_leaves_no_statement_behind(page, server, s3, bucket, tmp_path):

@@ -119,7 +119,7 @@ impl Call<'_> {
 
     /// Returns the key that the client means. In MinIO mode, extra slashes are dropped unless an object or
     /// delete marker has the key as it was sent.
-    pub(crate) async fn meant_key<'k>(&self, bucket: &str, sent: &'k str) -> S3Result<Cow<'k, str>> {
+    pub async fn meant_key<'k>(&self, bucket: &str, sent: &'k str) -> S3Result<Cow<'k, str>> {
         let Some(without) = self.other_spelling(bucket, sent) else { return Ok(sent.into()) };
         match Box::pin(self.store.head(bucket, sent, None)).await {
             Ok(_) | Err(ObjectError::DeleteMarker { .. }) => Ok(sent.into()),

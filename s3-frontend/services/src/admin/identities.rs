@@ -2,16 +2,15 @@
 
 use super::limits::{from_record, limit};
 use super::people::creation::{self, Recipient};
-use super::{AdminResult, Refused, definitions, missing, needs_free_name, people, read_json};
+use super::{AdminResult, Refused, access_check, definitions, missing, needs_free_name, people, read_json};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{
-    AccountInfo, AccountUsage, CreatedKey, GroupInfo, IF_ABSENT_PARAMETER, IdentityRequest, KeyInfo,
-    LimitHolder, PolicyDraft, PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials,
-    Simulation, UserInfo,
+    AccessQuestion, AccountInfo, AccountUsage, CreatedKey, GroupInfo, IF_ABSENT_PARAMETER, IdentityRequest,
+    KeyInfo, LimitHolder, PolicyHolder, PolicyInfo, PublicAccessBlock, Quota, SessionCredentials, UserInfo,
 };
 use buckets_engine::api::AccountId;
 use buckets_identity::person::{self, Person};
@@ -20,18 +19,15 @@ use buckets_identity::{
     NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
     canonical_id, check_access_key, get, get_of_account, keys_of, list, list_of_account, policies, user_arn,
 };
-use buckets_policy::{Action, ConditionKey, Document, PolicyKind, ResourceType};
+use buckets_policy::{Action, PolicyKind};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
 use buckets_s3_core::protocol::s3::error::Code;
 use buckets_s3_core::server::access::usage::QuotaHolder;
-use buckets_s3_core::server::authorize::Subject;
-use buckets_s3_core::server::authorize::bucket_admin::ACTIONS_ON_BUCKETS;
-use buckets_s3_core::server::call::{Call, NewValues};
+use buckets_s3_core::server::call::Call;
 use buckets_s3_core::server::request_body::RequestBody;
 use ring::digest::{SHA256, digest};
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 /// The lifetime of the temporary credentials with which root acts as the root user of another account.
 const ROOT_SESSION_SECONDS: u32 = 3600;
@@ -374,27 +370,11 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         IdentityRequest::Limit { of, limits, .. } => {
             return Ok(Some(to_json(&limit(call, action, account, &of, limits).await?)));
         }
-        IdentityRequest::Simulate { user, action, resource, draft, conditions, .. } => {
-            let caller = match &draft {
-                Some(PolicyDraft::Identity(text)) => {
-                    let mut caller = Caller::somebody(account);
-                    let text =
-                        call.policy_to_store(text, PolicyKind::Identity).map_err(ChangeError::Refused)?;
-                    caller.add_policy(&text, "this policy").map_err(ChangeError::Refused)?;
-                    Some(caller)
-                }
-                _ if user.is_empty() => None,
-                _ if get_of_account::<User>(&records, account, &user).is_none() => {
-                    return Err(missing(format!("There is no user {user}.")));
-                }
-                _ => {
-                    let load = || Caller::of_holder(&records, account, Holder::User(&user));
-                    let found = call.access.callers.within_limit(account, load)?;
-                    Some(found.map_err(|error| missing(format!("User {user}: {error}.")))?)
-                }
-            };
-            let simulation = simulate(call, caller, &action, &resource, draft.as_ref(), conditions);
-            return Ok(Some(to_json(&simulation.await?)));
+        IdentityRequest::Simulate(question) => {
+            return Ok(Some(to_json(&access_check::simulate(call, account, &question).await?)));
+        }
+        IdentityRequest::Check(question) => {
+            return Ok(Some(to_json(&access_check::check(call, account, &question).await?)));
         }
     }
     Ok(None)
@@ -438,7 +418,8 @@ fn change_for_log(request: &IdentityRequest) -> Option<serde_json::Value> {
             | IdentityRequest::ListPolicies { .. }
             | IdentityRequest::Limit { limits: None, .. }
             | IdentityRequest::Export { .. }
-            | IdentityRequest::Simulate { .. }
+            | IdentityRequest::Simulate(_)
+            | IdentityRequest::Check(_)
     );
     if is_reading {
         return None;
@@ -488,7 +469,7 @@ fn action_of(request: &IdentityRequest) -> Action {
         | IdentityRequest::RemoveRole { .. }
         | IdentityRequest::CompareSecret { .. }
         | IdentityRequest::CreateUser { .. } => Action::ImportIAM,
-        IdentityRequest::Simulate { .. } => Action::GetPolicy,
+        IdentityRequest::Simulate(_) | IdentityRequest::Check(_) => Action::GetPolicy,
     }
 }
 
@@ -520,7 +501,8 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         | IdentityRequest::Export { account }
         | IdentityRequest::Define { account, .. }
         | IdentityRequest::CreateUser { account, .. }
-        | IdentityRequest::Simulate { account, .. } => account.as_deref(),
+        | IdentityRequest::Simulate(AccessQuestion { account, .. })
+        | IdentityRequest::Check(AccessQuestion { account, .. }) => account.as_deref(),
         IdentityRequest::ListAccounts {}
         | IdentityRequest::AddAccount { .. }
         | IdentityRequest::RemoveKey { .. }
@@ -718,65 +700,4 @@ fn groups(records: &Records, account: &str) -> Vec<GroupInfo> {
         is_enabled: !group.is_disabled,
     });
     info.collect()
-}
-
-/// Simulates the authorization of a request. `caller` is the identity that would send the request, or `None`
-/// for an unsigned request.
-async fn simulate(
-    call: &Call<'_>,
-    caller: Option<Caller>,
-    action: &str,
-    resource: &str,
-    draft: Option<&PolicyDraft>,
-    conditions: BTreeMap<String, Vec<String>>,
-) -> AdminResult<Simulation> {
-    let unknown = || missing(format!("There is no action {action}. Write one such as s3:GetObject."));
-    let action = Action::from_name(action).ok_or_else(unknown)?;
-    let (bucket, key) = resource.split_once('/').unwrap_or((resource, ""));
-    let is_on_bucket = match action.resource_type() {
-        ResourceType::Account => {
-            ACTIONS_ON_BUCKETS.contains(&action) && call.store.cached_bucket(bucket).is_some()
-        }
-        _ => !bucket.is_empty(),
-    };
-    let mut access = if is_on_bucket {
-        // The sender of this admin request must administer the bucket, because the results of a simulation
-        // reveal the contents of the bucket's policy and of its objects' tags.
-        Some(call.administered_bucket(Action::GetPolicy, bucket).await?)
-    } else {
-        None
-    };
-    let subject = Subject { bucket, key, version: None, is_new: false };
-    if let Some(PolicyDraft::Bucket(text)) = draft {
-        let text = call.policy_to_store(text, PolicyKind::Bucket(bucket)).map_err(ChangeError::Refused)?;
-        let parsed = Document::parse(&text, PolicyKind::Bucket(bucket)).map_err(IdentityError::from);
-        let policy = parsed.map_err(ChangeError::Refused)?;
-        if let Some(access) = &mut access {
-            // `make_mut` clones the bucket's entry if the cache also holds it, so the draft policy never
-            // reaches the cache.
-            Rc::make_mut(access).policy = Some(policy);
-        }
-    }
-    let mut simulated = NewValues::default();
-    for (name, values) in conditions {
-        let unknown =
-            || missing(format!("There is no condition key {name}. Write one such as aws:SourceIp."));
-        let key = ConditionKey::parse(&name).ok_or_else(unknown)?;
-        for value in &values {
-            simulated.add_simulated(&key, value)?;
-        }
-    }
-    let is_listing = matches!(
-        action,
-        Action::ListBucket | Action::ListBucketVersions | Action::ListBucketMultipartUploads
-    );
-    if is_listing && !key.is_empty() {
-        // A value of `s3:prefix` in `conditions` takes precedence.
-        simulated.listed_key = Some(key.to_owned());
-    }
-    let call = call.as_sent_by(caller.map(Rc::new));
-    let call = call.with_values(&simulated);
-    let decided = call.simulate(action, subject, access.as_deref()).await?;
-    let reason = decided.explain(call.caller.as_deref()).into_owned();
-    Ok(Simulation { is_allowed: decided.decision.is_allowed(), reason })
 }

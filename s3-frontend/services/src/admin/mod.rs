@@ -3,6 +3,7 @@
 //! [`routes`] names the handler of each request. Each handler checks the permissions of its caller.
 
 mod access;
+mod access_check;
 pub(super) mod aws_query;
 pub(super) mod backup;
 mod batch_jobs;

@@ -4,6 +4,7 @@ import { endpointUrl } from "../aws/endpoint";
 import { type ServiceRequest, type Signer, send } from "../aws/request";
 import { request } from "../session/session";
 import type {
+  AccessCheck,
   AccessReport,
   AccountInfo,
   Activity,
@@ -39,7 +40,6 @@ import type {
   ScrubChanged,
   ServerInfo,
   SharingInfo,
-  Simulation,
   SiteRequest,
   Sites,
   SlowRequest,
@@ -293,7 +293,7 @@ interface IdentityAnswers {
   listGroups: GroupInfo[];
   listPolicies: PolicyInfo[];
   limit: RateLimits;
-  simulate: Simulation;
+  check: AccessCheck;
 }
 
 /** The parameters of each request about identities, by the name of the request. */
@@ -306,7 +306,7 @@ export function askIdentities<Name extends keyof IdentityParameters>(
   signer?: Signer,
 ): Promise<Name extends keyof IdentityAnswers ? IdentityAnswers[Name] : undefined> {
   // All of these requests are a POST, but some only read.
-  const signal = /^(list|simulate)/.test(name) ? AbortSignal.timeout(ANSWER_MS_MAX) : undefined;
+  const signal = /^(list|check)/.test(name) ? AbortSignal.timeout(ANSWER_MS_MAX) : undefined;
   return call("identities", { method: "POST", signal, body: JSON.stringify({ [name]: parameters }) }, signer);
 }
 

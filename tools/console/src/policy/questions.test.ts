@@ -5,9 +5,9 @@ import { questionsAbout } from "./questions";
 const resourceOf = (where: string, action: string) =>
   questionsAbout(where).find(question => question.action === action)?.resource;
 
-test("actions on objects are asked for an object, and the others for the bucket", () => {
-  assert.equal(resourceOf("photos", "s3:GetObject"), "photos/any-object");
-  assert.equal(resourceOf("photos/2026/", "s3:PutObject"), "photos/2026/any-object");
+test("actions on objects are asked for the bucket, folder or object, and the others for the bucket", () => {
+  assert.equal(resourceOf("photos", "s3:GetObject"), "photos/");
+  assert.equal(resourceOf("photos/2026/", "s3:PutObject"), "photos/2026/");
   assert.equal(resourceOf("photos/2026/cat.jpg", "s3:DeleteObject"), "photos/2026/cat.jpg");
   assert.equal(resourceOf("photos/2026/cat.jpg", "s3:ListBucket"), "photos");
 });

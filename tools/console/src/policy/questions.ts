@@ -3,7 +3,7 @@
 export interface Question {
   label: string;
   action: string;
-  /** `bucket` or `bucket/key` */
+  /** `bucket`, `bucket/folder/` or `bucket/key` */
   resource: string;
 }
 
@@ -20,15 +20,11 @@ const ON_BUCKET = [
   ["Delete the bucket", "s3:DeleteBucket"],
 ] as const;
 
-/** Stands for any object: policies for all objects of the bucket match it, those for single objects and folders do not. */
-const ANY_OBJECT = "any-object";
-
 /** `where` is a bucket, a folder (with a slash at the end) or an object. */
 export function questionsAbout(where: string): Question[] {
   const [bucket = "", key = ""] = where.trim().split(/\/(.*)/s);
-  const object = key === "" || key.endsWith("/") ? key + ANY_OBJECT : key;
   return [
-    ...ON_OBJECTS.map(([label, action]) => ({ label, action, resource: `${bucket}/${object}` })),
+    ...ON_OBJECTS.map(([label, action]) => ({ label, action, resource: `${bucket}/${key}` })),
     { label: "List the objects", action: "s3:ListBucket", resource: key.endsWith("/") ? `${bucket}/${key}` : bucket },
     ...ON_BUCKET.map(([label, action]) => ({ label, action, resource: bucket })),
   ];

@@ -1,14 +1,14 @@
-import { Alert, Autocomplete, Button, Group, Select, Table, Text, TextInput } from "@mantine/core";
+import { Alert, Autocomplete, Button, Group, Select, Stack, Table, Text, TextInput } from "@mantine/core";
 import { useDebouncedValue } from "@mantine/hooks";
 import { useQuery } from "@tanstack/react-query";
-import { type ReactNode, useState } from "react";
+import { useState } from "react";
 import { askIdentities } from "../admin/client";
 import { useUsers } from "../admin/queries";
-import type { Simulation as Decision, PolicyDraft } from "../admin/types";
+import type { AccessAnswer, AccessCheck, PolicyDraft } from "../admin/types";
 import { useBuckets } from "../s3/queries";
 import { ErrorNotice } from "../ui/error_notice";
 import { problemOf } from "../ui/errors";
-import { Check, X } from "../ui/icons";
+import { Check, CircleQuestionMark, X } from "../ui/icons";
 import { type Question, questionsAbout } from "./questions";
 
 /** Other actions than the usual ones. */
@@ -55,9 +55,9 @@ export function Simulation({ user: fixedUser, bucket, draft }: SimulationProps) 
     queryFn: async () => {
       const { user, questions } = asked as Asked;
       const decide = async ({ action, resource }: Question) =>
-        askIdentities("simulate", { user: isOfPolicy ? undefined : user, action, resource, draft: typed });
+        askIdentities("check", { user: isOfPolicy ? undefined : user, action, resource, draft: typed });
       const decisions = await Promise.all(questions.map(decide));
-      return questions.map((question, index) => ({ ...question, ...(decisions[index] as Decision) }));
+      return questions.map((question, index) => ({ ...question, ...(decisions[index] as AccessCheck) }));
     },
     enabled: asked !== undefined,
     retry: false,
@@ -135,35 +135,40 @@ export function Simulation({ user: fixedUser, bucket, draft }: SimulationProps) 
   );
 }
 
-function Answers({ who, answers }: { who: string; answers: (Question & Decision)[] }) {
+const LOOKS = {
+  yes: { word: "Yes", color: "green", className: "allowed", Icon: Check },
+  no: { word: "No", color: "red", className: "refused", Icon: X },
+  depends: { word: "Depends", color: "yellow", className: "depends", Icon: CircleQuestionMark },
+};
+
+function Answers({ who, answers }: { who: string; answers: (Question & AccessCheck)[] }) {
   const [only] = answers;
   if (answers.length === 1 && only) {
+    const { color, Icon } = LOOKS[only.answer];
+    const title = {
+      yes: `Yes, ${who} may do this`,
+      no: `No, ${who} may not do this`,
+      depends: `It depends whether ${who} may do this`,
+    }[only.answer];
     return (
-      <Alert
-        role="status"
-        color={only.isAllowed ? "green" : "red"}
-        icon={only.isAllowed ? <Check size={18} /> : <X size={18} />}
-        title={only.isAllowed ? `Yes, ${who} may do this` : `No, ${who} may not do this`}
-      >
-        {only.reason}
+      <Alert role="status" color={color} icon={<Icon size={18} />} title={title}>
+        <Reason check={only} size="sm" />
       </Alert>
     );
   }
   return (
     <Table verticalSpacing={6} aria-label={`What ${who} may do`}>
       <Table.Tbody>
-        {answers.map(({ label, action, isAllowed, reason }) => (
-          <Table.Tr key={action}>
-            <Table.Td w={64}>
-              <Mark isAllowed={isAllowed}>{isAllowed ? "Yes" : "No"}</Mark>
+        {answers.map(check => (
+          <Table.Tr key={check.action}>
+            <Table.Td w={104}>
+              <Mark answer={check.answer} />
             </Table.Td>
             <Table.Td>
               <Text size="sm" fw={600}>
-                {label}
+                {check.label}
               </Text>
-              <Text size="xs" c="dimmed" style={{ overflowWrap: "anywhere" }}>
-                {reason}
-              </Text>
+              <Reason check={check} size="xs" color="dimmed" />
             </Table.Td>
           </Table.Tr>
         ))}
@@ -172,13 +177,26 @@ function Answers({ who, answers }: { who: string; answers: (Question & Decision)
   );
 }
 
-function Mark({ isAllowed, children }: { isAllowed: boolean; children: ReactNode }) {
-  const Icon = isAllowed ? Check : X;
+function Reason({ check, size, color }: { check: AccessCheck; size: string; color?: string }) {
+  const cases = check.cases.map(({ resource, by, limits }) => [`${resource} by ${by}`, ...limits].join("; "));
   return (
-    <Group gap={4} wrap="nowrap" className={isAllowed ? "allowed" : "refused"}>
+    <Stack gap={2} style={{ overflowWrap: "anywhere" }}>
+      {[cases.length > 0 ? `${check.reason}:` : check.reason, ...new Set(cases)].map(line => (
+        <Text key={line} size={size} c={color}>
+          {line}
+        </Text>
+      ))}
+    </Stack>
+  );
+}
+
+function Mark({ answer }: { answer: AccessAnswer }) {
+  const { word, className, Icon } = LOOKS[answer];
+  return (
+    <Group gap={4} wrap="nowrap" className={className}>
       <Icon size={16} aria-hidden="true" />
       <Text size="sm" fw={600}>
-        {children}
+        {word}
       </Text>
     </Group>
   );

@@ -11,6 +11,7 @@ export { default as ChevronRight } from "lucide-react/icons/chevron-right";
 export { default as ChevronUp } from "lucide-react/icons/chevron-up";
 export { default as CircleAlert } from "lucide-react/icons/circle-alert";
 export { default as CircleArrowUp } from "lucide-react/icons/circle-arrow-up";
+export { default as CircleQuestionMark } from "lucide-react/icons/circle-question-mark";
 export { default as Compass } from "lucide-react/icons/compass";
 export { default as Copy } from "lucide-react/icons/copy";
 export { default as Download } from "lucide-react/icons/download";

@@ -62,9 +62,7 @@ impl Call<'_> {
     pub async fn is_admin_on(&self, action: Action, name: &str) -> S3Result<bool> {
         self.env.yield_if_needed().await;
         let decision = match self.store.cached_bucket(name) {
-            Some(info) if !self.depends_on_tags(&info) => {
-                self.decide_admin(action, &info, &Tags::default())
-            }
+            Some(info) if !self.depends_on_tags(&info) => self.decide_admin(action, &info, &Tags::default()),
             Some(_) => match self.bucket_access(name).await {
                 Ok(bucket) => self.decide_admin(action, &bucket.info, &bucket.tags),
                 Err(error) if error.code == Code::NoSuchBucket => return Ok(false),
@@ -147,7 +145,8 @@ impl Call<'_> {
             return Decision::Allowed { by: Reason::RootUser };
         }
         let name = &bucket.info.name;
-        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.info, &bucket.tags);
+        let keys =
+            RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.info, &bucket.tags);
         let resource = match action.resource_type() {
             ResourceType::Object => Resource::AllObjects(name),
             _ => Resource::Bucket(name),

@@ -42,7 +42,8 @@ impl Call<'_> {
         if self.decide(bucket, action, subject).await?.decision.is_allowed() {
             return Ok(true);
         }
-        let keys = RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.info, &bucket.tags);
+        let keys =
+            RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.info, &bucket.tags);
         let resource = Resource::Object { bucket: name, key: prefix };
         let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
         Ok(policies(caller, bucket.policy.as_ref()).may_allow_below(&request))

@@ -12,7 +12,8 @@ use crate::protocol::s3::tags::Tags;
 use crate::server::call::{Call, SignaturePlace};
 use crate::server::snapshot_names;
 use buckets_engine::api::{
-    BucketDocument, BucketInfo, EncryptionScheme, ObjectHeaders, STORAGE_CLASS, Snapshot, UploadSettings, VersionId,
+    BucketDocument, BucketInfo, EncryptionScheme, ObjectHeaders, STORAGE_CLASS, Snapshot, UploadSettings,
+    VersionId,
 };
 use buckets_policy::{Action, ConditionKey, Context, KeyName, Value};
 use std::cell::OnceCell;
@@ -343,7 +344,9 @@ impl<'a> RequestKeys<'a> {
             KeyName::AwsUserAgent => call.header("user-agent"),
             KeyName::AwsRequestedRegion => Some(&call.options.region),
             KeyName::AwsRequestTag => self.new_bucket_tags()?.get_in_any_case(&key.detail),
-            KeyName::AwsResourceTag | KeyName::S3BucketTag => self.bucket_tag(&key.detail).filter(|_| self.has_abac),
+            KeyName::AwsResourceTag | KeyName::S3BucketTag => {
+                self.bucket_tag(&key.detail).filter(|_| self.has_abac)
+            }
             KeyName::S3AuthType => call.signature.map(|signature| match signature.place {
                 SignaturePlace::Header => "REST-HEADER",
                 SignaturePlace::Query => "REST-QUERY-STRING",
@@ -421,20 +424,28 @@ impl Context for RequestKeys<'_> {
     }
 
     fn is_fixed(&self, name: KeyName) -> bool {
-        // The visitor of a link chooses only the connection, two headers, and a place below the linked folder.
-        self.call.signature.is_some_and(|signature| signature.scheme == SignatureScheme::Link)
-            && match name {
-                KeyName::AwsSourceIp
-                | KeyName::AwsSecureTransport
-                | KeyName::S3TlsVersion
-                | KeyName::AwsReferer
-                | KeyName::AwsUserAgent
-                | KeyName::S3Prefix
-                | KeyName::S3Delimiter
-                | KeyName::S3MaxKeys => false,
-                KeyName::S3ExistingObjectTag => self.call.found.is_some(),
-                _ => true,
+        let is_of_link =
+            self.call.signature.is_some_and(|signature| signature.scheme == SignatureScheme::Link);
+        let values = self.call.new_values;
+        match name {
+            KeyName::S3ExistingObjectTag if self.call.found.is_some() => true,
+            // The visitor of a link chooses only the connection, two headers, and a place below the linked folder.
+            KeyName::AwsSourceIp
+            | KeyName::AwsSecureTransport
+            | KeyName::S3TlsVersion
+            | KeyName::AwsReferer
+            | KeyName::AwsUserAgent
+            | KeyName::S3Prefix
+            | KeyName::S3Delimiter
+            | KeyName::S3MaxKeys
+            | KeyName::S3ExistingObjectTag
+                if is_of_link =>
+            {
+                false
             }
+            KeyName::S3Prefix if values.listed_key.is_some() => true,
+            _ => is_of_link || values.simulated.iter().any(|(key, _)| key.name == name),
+        }
     }
 
     fn hides_existing_tags(&self) -> bool {

@@ -10,6 +10,7 @@ use super::Subject;
 use crate::protocol::s3::error::S3Result;
 use crate::server::access::bucket::BucketAccess;
 use crate::server::call::{Call, Decided, NewValues};
+use buckets_policy::{Action, Senders, denies_all};
 use std::rc::Rc;
 
 impl Call<'_> {
@@ -22,6 +23,16 @@ impl Call<'_> {
             next = self.store.source_of(&source);
         }
         Ok(sources)
+    }
+
+    /// Whether `bucket` is a fork, and one of its sources forbids the call's link for every visitor.
+    pub(super) async fn is_link_closed_by_source(&self, bucket: &BucketAccess) -> S3Result<bool> {
+        let values = NewValues { is_for_fork: true, ..NewValues::default() };
+        let call = self.with_values(&values);
+        let sources = self.sources_of(bucket).await?;
+        Ok(sources
+            .iter()
+            .any(|source| call.ask(source, Action::CreateLink, Senders::Exact, None, denies_all)))
     }
 
     /// If `bucket` is a fork and links to `subject` are forbidden in one of its sources, returns that source and

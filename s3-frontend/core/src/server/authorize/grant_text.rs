@@ -1,7 +1,7 @@
 //! Puts an opening into words, with the elements of its statements as the policies have them.
 
 use super::policies;
-use buckets_admin_api::{Ability, AccessGrant};
+use buckets_admin_api::{Ability, AccessCase, AccessGrant};
 use buckets_identity::{Caller, explain_anonymous};
 use buckets_policy::{Decision, Document, Opening, PolicyRef, Reason, StatementRef};
 use serde_json::Value;
@@ -20,6 +20,15 @@ const DENIAL_ELEMENTS: [(&str, &str); 5] = [
 /// The usual spellings of a `Principal` that names everybody.
 const EVERYBODY: [&str; 3] = [r#""*""#, r#"{"AWS":"*"}"#, r#"{"AWS":["*"]}"#];
 
+/// Returns the grant for `case`, without its actions.
+pub(super) fn grant_of(ability: Ability, AccessCase { resource, by, limits }: AccessCase) -> AccessGrant {
+    AccessGrant { ability, resource, by, actions: Vec::new(), limits }
+}
+
+fn case_in_doubt(resource: String) -> AccessCase {
+    AccessCase { resource, by: IN_DOUBT.to_owned(), limits: vec!["may be less".to_owned()] }
+}
+
 /// Describes the openings of one caller in one bucket.
 pub(super) struct GrantTexts<'a> {
     caller: Option<&'a Caller>,
@@ -35,27 +44,14 @@ impl<'a> GrantTexts<'a> {
 
     /// Returns a grant, without its actions, that covers the bucket and all its objects.
     pub(super) fn in_doubt(ability: Ability, bucket: &str) -> AccessGrant {
-        let limits = vec!["may be less".to_owned()];
-        AccessGrant {
-            ability,
-            resource: format!("{bucket}*"),
-            by: IN_DOUBT.to_owned(),
-            actions: Vec::new(),
-            limits,
-        }
+        grant_of(ability, case_in_doubt(format!("{bucket}*")))
     }
 
-    /// Returns the grant for `opening`, without its actions. `acl` names the access control list that the
-    /// opening comes from, if it comes from one.
-    pub(super) fn grant(&mut self, ability: Ability, opening: &Opening, acl: Option<&str>) -> AccessGrant {
+    /// Describes `opening`. `acl` names the access control list that the opening comes from, if it comes from one.
+    pub(super) fn case(&mut self, opening: &Opening, acl: Option<&str>) -> AccessCase {
         let mut limits = Vec::new();
         let by = match (opening.by, acl) {
-            (Reason::TooManyWildcards, _) => {
-                return AccessGrant {
-                    resource: opening.resource.clone(),
-                    ..GrantTexts::in_doubt(ability, "")
-                };
-            }
+            (Reason::TooManyWildcards, _) => return case_in_doubt(opening.resource.clone()),
             (_, Some(acl)) => acl.to_owned(),
             (Reason::RootUser, None) => "the root user".to_owned(),
             (Reason::Statement(at), None) => {
@@ -71,21 +67,24 @@ impl<'a> GrantTexts<'a> {
             }
             (by, None) => self.explain(by),
         };
-        for at in &opening.exceptions {
-            let mut text = format!("unless {} denies it:", self.explain(Reason::Statement(*at)));
-            for (name, words) in DENIAL_ELEMENTS {
-                if let Some(element) = self.element(*at, name)
-                    && !(name == "Principal" && EVERYBODY.contains(&element.as_str()))
-                {
-                    text += &format!(" {words}{element}");
-                }
-            }
-            limits.push(text);
-        }
+        limits.extend(opening.exceptions.iter().map(|at| self.exception(*at)));
         if policies(self.caller, None).boundary.is_some() {
             limits.push("as far as the permissions boundary allows".to_owned());
         }
-        AccessGrant { ability, resource: opening.resource.clone(), by, actions: Vec::new(), limits }
+        AccessCase { resource: opening.resource.clone(), by, limits }
+    }
+
+    /// Describes a denial that may apply to some requests.
+    pub(super) fn exception(&mut self, at: StatementRef) -> String {
+        let mut text = format!("unless {} denies it:", self.explain(Reason::Statement(at)));
+        for (name, words) in DENIAL_ELEMENTS {
+            if let Some(element) = self.element(at, name)
+                && !(name == "Principal" && EVERYBODY.contains(&element.as_str()))
+            {
+                text += &format!(" {words}{element}");
+            }
+        }
+        text
     }
 
     fn explain(&self, by: Reason) -> String {

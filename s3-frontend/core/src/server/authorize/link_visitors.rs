@@ -55,6 +55,10 @@ impl Call<'_> {
         let call = Call { caller: self.caller.clone(), found, new_values: &values, ..*self };
         let subject = subject_in(link, &link.key);
 
+        if call.is_link_closed_by_source(bucket).await? {
+            let denial = Some(format!("{} is denied in the fork's source", Action::CreateLink));
+            return Ok(Admission { may_open: false, may_read: false, denial });
+        }
         let linking = call.decide_linking(bucket, subject).await?;
         let mut denial = None;
         if !permits_link(&linking, link.needs_grant) {

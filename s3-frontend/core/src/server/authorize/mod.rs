@@ -7,11 +7,14 @@
 //! - If a decision depends on the tags or the access control list of an object, the operation reads or
 //!   changes exactly that object.
 
+mod acl_policy;
 pub mod bucket_admin;
 mod bucket_rights;
+mod check;
 mod context;
 mod denial;
 mod document;
+pub mod finding;
 mod fork;
 mod grant_text;
 pub mod identity;

@@ -280,6 +280,12 @@ pub(crate) fn is_for_owner(operation: Operation) -> bool {
     )
 }
 
+/// Whether only the account that owns a bucket may perform `action`, regardless of policies.
+pub(crate) fn is_action_for_owner(action: Action) -> bool {
+    let of_owner = Operation::ALL.iter().copied().filter(|operation| is_for_owner(*operation));
+    of_owner.flat_map(needed_by_any).any(|needed| needed == action)
+}
+
 /// Whether an operation supplies the headers of a new object version. For a multipart upload, this is
 /// CreateMultipartUpload rather than CompleteMultipartUpload.
 pub(crate) fn writes_object(operation: Operation) -> bool {

@@ -7,12 +7,12 @@
 //! - No grant quotes a policy of another account than the bucket's.
 //! - This module authorizes no request, and reads no object.
 
-use super::grant_text::GrantTexts;
+use super::acl_policy::AclPolicy;
+use super::grant_text::{GrantTexts, grant_of};
 use super::{RequestKeys, permissions, policies};
 use crate::protocol::s3::route::Operation;
-use crate::server::access::acl::{Acl, AclOf, Grantee, Permission};
 use crate::server::access::bucket::BucketAccess;
-use crate::server::call::{Call, NewValues};
+use crate::server::call::Call;
 use buckets_admin_api::{Ability, AccessGrant};
 use buckets_engine::api::Versioning;
 use buckets_policy::{
@@ -91,38 +91,10 @@ pub enum Wanted {
     Public,
 }
 
-/// An access control list in the form of a policy.
-pub(super) struct AclPolicy {
-    document: Document,
-    of: AclOf,
-    /// Whether Block Public Access leaves only the grants to named accounts in force.
-    is_for_named: bool,
-}
-
-impl AclPolicy {
-    fn name(&self) -> &'static str {
-        if self.of == AclOf::Object { "object ACLs" } else { "the bucket's ACL" }
-    }
-
-    /// Returns on what it depends whether the list allows `action`.
-    fn limit(&self, action: Action) -> Option<&'static str> {
-        match (self.of, action) {
-            (AclOf::Object, _) => {
-                Some("only objects whose own ACL allows it, or that the sender's account owns")
-            }
-            (_, Action::DeleteObject | Action::DeleteObjectVersion) => {
-                Some("only objects that the sender's account owns")
-            }
-            (_, Action::PutObjectAcl | Action::PutObjectTagging) => Some("only in an upload"),
-            _ => None,
-        }
-    }
-}
-
 /// A bucket whose access control lists are translated once for all callers.
 pub struct SurveyedBucket {
     pub access: Rc<BucketAccess>,
-    acls: Vec<AclPolicy>,
+    pub(super) acls: Vec<AclPolicy>,
 }
 
 impl SurveyedBucket {
@@ -135,22 +107,7 @@ impl SurveyedBucket {
 impl Call<'_> {
     /// Prepares a bucket for [`Call::reach`].
     pub fn survey(&self, access: Rc<BucketAccess>) -> SurveyedBucket {
-        let mut acls = Vec::new();
-        if access.has_acls() {
-            let bucket = access.info.name.as_str();
-            let ignores_public = self.public_access_block(&access).ignore_public_acls;
-            let of = AclOf::Bucket { owns_object: true };
-            if let Some(document) = access.acl.as_ref().and_then(|acl| acl.policy(bucket, of, ignores_public))
-            {
-                acls.push(AclPolicy { document, of, is_for_named: false });
-            }
-            // The objects are not read, so their lists are replaced by the widest list that an object can have.
-            let grants = vec![(Grantee::AllUsers, Permission::FullControl)];
-            let widest = Acl { owner: access.info.owner.to_string(), grants };
-            if let Some(document) = widest.policy(bucket, AclOf::Object, false) {
-                acls.push(AclPolicy { document, of: AclOf::Object, is_for_named: ignores_public });
-            }
-        }
+        let acls = AclPolicy::all_of(&access, self.public_access_block(&access).ignore_public_acls);
         SurveyedBucket { access, acls }
     }
 
@@ -190,13 +147,8 @@ impl Call<'_> {
         if !may_link || self.blocks_links(access) {
             return Vec::new();
         }
-        let values = NewValues { is_for_fork: true, ..NewValues::default() };
         // If a source cannot be read, the link is reported as working.
-        let sources = self.sources_of(access).await.unwrap_or_default();
-        let forbids_link = |source: &Rc<BucketAccess>| {
-            self.with_values(&values).ask(source, Action::CreateLink, Senders::Exact, None, denies_all)
-        };
-        if sources.iter().any(forbids_link) {
+        if self.is_link_closed_by_source(access).await.unwrap_or(false) {
             return Vec::new();
         }
         let (abilities, rest) =
@@ -238,7 +190,7 @@ impl Call<'_> {
                 for acl in std::iter::once(None).chain(bucket.acls.iter().map(Some)) {
                     self.env.yield_if_needed().await;
                     for opening in call.wanted_openings(access, action, senders, acl, wanted) {
-                        let mut grant = texts.grant(ability, &opening, acl.map(AclPolicy::name));
+                        let mut grant = grant_of(ability, texts.case(&opening, acl.map(AclPolicy::name)));
                         grant.limits.extend(acl.and_then(|acl| acl.limit(action)).map(str::to_owned));
                         bytes += text_bytes(&grant);
                         if bytes > ABILITY_BYTES_MAX {
@@ -260,6 +212,12 @@ impl Call<'_> {
         all
     }
 
+    /// Whether `acl` can give the caller anything.
+    pub(super) fn may_use(&self, acl: &AclPolicy, bucket: &BucketAccess) -> bool {
+        // A grant to the bucket's own account gives its users nothing that their policies do not.
+        !acl.is_for_named || (self.caller.is_some() && !self.is_of_owner(&bucket.info))
+    }
+
     fn wanted_openings(
         &self,
         bucket: &BucketAccess,
@@ -268,16 +226,13 @@ impl Call<'_> {
         acl: Option<&AclPolicy>,
         wanted: Wanted,
     ) -> Vec<Opening> {
-        let caller = self.caller.as_deref();
-        let is_admin = action == Action::ManageSnapshots;
-        let is_for_owner = is_admin || matches!(action, Action::PutBucketPolicy | Action::DeleteBucketPolicy);
+        let is_for_owner = || action == Action::ManageSnapshots || permissions::is_action_for_owner(action);
         let needs_acls =
             matches!(action, Action::PutBucketAcl | Action::PutObjectAcl | Action::PutObjectVersionAcl);
         let is_of_owner = self.is_of_owner(&bucket.info);
-        // A grant to the bucket's own account gives its users nothing that their policies do not.
-        let is_blocked = acl.is_some_and(|acl| acl.is_for_named)
-            && (caller.is_none() || is_of_owner || wanted == Wanted::Public);
-        if (is_for_owner && !is_of_owner) || (needs_acls && !bucket.has_acls()) || is_blocked {
+        let is_blocked = acl
+            .is_some_and(|acl| !self.may_use(acl, bucket) || (acl.is_for_named && wanted == Wanted::Public));
+        if (!is_of_owner && is_for_owner()) || (needs_acls && !bucket.has_acls()) || is_blocked {
             return Vec::new();
         }
         let mut found = self.ask(bucket, action, senders, acl, openings);
@@ -303,23 +258,42 @@ impl Call<'_> {
         acl: Option<&AclPolicy>,
         question: impl FnOnce(&Request<'_>, &Policies<'_>, Senders, Acls<'_>) -> T,
     ) -> T {
+        self.ask_about(bucket, self.link().map_or("", |link| &link.key), action, senders, acl, question)
+    }
+
+    /// Asks the policies a `question` about `action` on the object or folder `key`, which is empty for the whole
+    /// bucket.
+    pub(super) fn ask_about<T>(
+        &self,
+        bucket: &BucketAccess,
+        key: &str,
+        action: Action,
+        senders: Senders,
+        acl: Option<&AclPolicy>,
+        question: impl FnOnce(&Request<'_>, &Policies<'_>, Senders, Acls<'_>) -> T,
+    ) -> T {
         let caller = self.caller.as_deref();
         let name = bucket.info.name.as_str();
-        let resource = match self.link() {
-            Some(link) if action.resource_type() == ResourceType::Object => {
-                Resource::Object { bucket: name, key: &link.key }
-            }
+        let resource = match action.resource_type() {
+            ResourceType::Object => Resource::Object { bucket: name, key },
             _ => Resource::Bucket(name),
         };
-        let keys = RequestKeys::new(self, None, self.found).in_bucket(&bucket.info, &bucket.tags);
-        let effort = Effort::default();
-        let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
-        let request = Request { effort: &effort, ..request };
+        let keys = RequestKeys::new(self, None, self.found)
+            .with_hidden_tags(bucket.info.settings.gateway().is_some())
+            .in_bucket(&bucket.info, &bucket.tags);
         // A bucket policy has no say in admin actions.
-        let policy = if action == Action::ManageSnapshots { None } else { bucket.policy.as_ref() };
+        let is_admin = action.resource_type() == ResourceType::Account;
+        let policy = if is_admin { None } else { bucket.policy.as_ref() };
+        // The default account administers the buckets of other accounts like its own. As with access control
+        // lists, conditions on the resource's account then count as unknown.
+        let is_adopted = is_admin && !self.is_of_owner(&bucket.info) && self.check_deployment_admin().is_ok();
+        let owner = if is_adopted { self.account() } else { bucket.info.owner };
+        let effort = Effort::default();
+        let request =
+            Request { effort: &effort, ..self.request(caller, action, resource, owner.as_str(), &keys) };
         let acls = match acl {
             Some(acl) => Acls::Granting(&acl.document),
-            None if bucket.has_acls() => Acls::Enabled,
+            None if bucket.has_acls() || is_adopted => Acls::Enabled,
             None => Acls::Disabled,
         };
         question(&request, &policies(caller, policy), senders, acls)

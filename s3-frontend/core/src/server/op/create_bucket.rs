@@ -43,7 +43,8 @@ pub(crate) async fn create_bucket(call: &Call<'_>, body: &mut RequestBody<'_>) -
         Feature::Acl if call.header("x-amz-acl") == Some("private") => false,
         _ => feature.is_in(call),
     };
-    let values = NewValues { location: Some(location.clone()), tags: Some(tags.clone()), ..NewValues::default() };
+    let values =
+        NewValues { location: Some(location.clone()), tags: Some(tags.clone()), ..NewValues::default() };
     for action in permissions::needed(call.operation, &has) {
         call.with_values(&values).check_in_account(action)?;
     }

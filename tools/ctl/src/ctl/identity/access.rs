@@ -1,7 +1,7 @@
 //! `bucketsctl access`: who can reach what.
 
+use super::access_check::{self, QuestionArgs};
 use super::date;
-use super::policy::{self, PolicyCommand, SimulateArgs};
 use crate::ctl::{CtlError, Output, ServerArgs, bucket_name};
 use buckets_admin_api::{Ability, AccessEntry, AccessHolder, AccessReport};
 use buckets_tools_node::text::escape;
@@ -14,8 +14,11 @@ pub(in crate::ctl) enum AccessCommand {
     Public(ServerArgs),
     /// Show who can read, write or destroy the objects of a bucket
     Bucket(BucketArgs),
-    /// Show whether a user may do something, and which statement decides
-    Check(SimulateArgs),
+    /// Show whether a user may do something: allowed, denied, or on what it depends (exit code 3)
+    ///
+    /// The answer covers all objects of a bucket or folder, and all values of the condition keys that --condition
+    /// does not give.
+    Check(QuestionArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -31,7 +34,7 @@ pub(in crate::ctl) fn run(command: AccessCommand, out: &mut Output<'_>) -> Resul
     let (server, bucket) = match command {
         AccessCommand::Public(server) => (server, None),
         AccessCommand::Bucket(BucketArgs { bucket, server }) => (server, Some(bucket)),
-        AccessCommand::Check(args) => return policy::run(PolicyCommand::Simulate(args), out),
+        AccessCommand::Check(args) => return access_check::check(args, out),
     };
     let report = server.connect()?.access_report(bucket.as_deref())?;
     out.show(&report, |out| write_text(out, &report))

@@ -1,6 +1,7 @@
 //! The commands that manage accounts, users, groups, roles, policies and access keys.
 
 pub(super) mod access;
+mod access_check;
 pub(super) mod account;
 pub(super) mod bucket;
 pub(super) mod group;

@@ -1,11 +1,11 @@
 //! `bucketsctl policy`
 
+use super::access_check::{self, QuestionArgs};
 use super::{IdentityArgs, change, read_policy, remove};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use buckets_admin_api::{IdentityRequest, PolicyHolder, PolicyInfo, Simulation};
+use buckets_admin_api::{IdentityRequest, PolicyHolder, PolicyInfo};
 use buckets_tools_node::verdict::Exit;
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 #[derive(Debug, clap::Subcommand)]
@@ -22,8 +22,11 @@ pub(in crate::ctl) enum PolicyCommand {
     Attach(AttachArgs),
     /// Detach a policy from a user or a group
     Detach(AttachArgs),
-    /// Show whether a request would be allowed, and which statement decides
-    Simulate(SimulateArgs),
+    /// Show whether one request would be allowed, and which statement decides
+    ///
+    /// The request comes from the address and over the connection of this command, unless --condition gives other
+    /// values. `access check` answers for all requests.
+    Simulate(QuestionArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -59,24 +62,6 @@ pub(in crate::ctl) struct AttachArgs {
     /// The group
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
-    #[command(flatten)]
-    common: IdentityArgs,
-}
-
-#[derive(Debug, clap::Args)]
-pub(in crate::ctl) struct SimulateArgs {
-    /// The user (- for unsigned requests)
-    #[arg(value_name = "USER")]
-    user: String,
-    /// The action, such as s3:GetObject
-    #[arg(value_name = "ACTION")]
-    action: String,
-    /// The bucket, or BUCKET/KEY
-    #[arg(value_name = "RESOURCE", default_value = "", hide_default_value = true)]
-    resource: String,
-    /// A condition key with its value, such as aws:SourceIp=10.1.2.3 or s3:prefix=a/; may be repeated [default: as in this request]
-    #[arg(long = "condition", value_name = "KEY=VALUE", value_parser = condition)]
-    conditions: Vec<(String, String)>,
     #[command(flatten)]
     common: IdentityArgs,
 }
@@ -120,27 +105,8 @@ pub(in crate::ctl) fn run(command: PolicyCommand, out: &mut Output<'_>) -> Resul
         }
         PolicyCommand::Attach(args) => attach(args, true, out),
         PolicyCommand::Detach(args) => attach(args, false, out),
-        PolicyCommand::Simulate(SimulateArgs { user, action, resource, conditions: given, common }) => {
-            let (account, client) = common.connect()?;
-            let user = if user == "-" { String::new() } else { user };
-            let resource =
-                resource.trim_start_matches("s3://").trim_start_matches("arn:aws:s3:::").to_owned();
-            let mut conditions = BTreeMap::<String, Vec<String>>::new();
-            for (key, value) in given {
-                conditions.entry(key).or_default().push(value);
-            }
-            let request =
-                IdentityRequest::Simulate { account, user, action, resource, draft: None, conditions };
-            let simulation: Simulation = client.identities(&request)?;
-            let verdict = if simulation.is_allowed { "allowed" } else { "denied" };
-            out.show(&simulation, |out| writeln!(out, "{verdict}: {}", simulation.reason))
-        }
+        PolicyCommand::Simulate(args) => access_check::simulate(args, out),
     }
-}
-
-fn condition(text: &str) -> Result<(String, String), String> {
-    let (key, value) = text.split_once('=').ok_or("write KEY=VALUE, such as aws:SourceIp=10.1.2.3")?;
-    Ok((key.to_owned(), value.to_owned()))
 }
 
 fn attach(

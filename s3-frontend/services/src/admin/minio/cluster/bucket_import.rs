@@ -19,7 +19,6 @@ use crate::minio_format::widening::Statements;
 use crate::minio_format::xml;
 use crate::notification_targets::summaries;
 use buckets_admin_api::EventTarget;
-use buckets_engine::api::BucketDocument;
 use buckets_policy::{Action, PolicyKind, minio};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::{RULES_XML_BYTES_MAX, SMALL_XML_BYTES_MAX};

@@ -1,8 +1,10 @@
 //! Access keys. A user can have several, so that a new key can be put into use before the old key is removed.
 //!
-//! What must hold: expired keys are removed automatically only to make room for a new key of the same owner,
-//! and only as many as necessary. Expired keys are otherwise kept because they can still be renewed, and
-//! because a wrong clock can make a valid key seem expired.
+//! What must hold:
+//! - Expired keys are removed automatically only to make room for a new key of the same owner, and only as many
+//!   as necessary. Expired keys are otherwise kept because they can still be renewed, and because a wrong clock
+//!   can make a valid key seem expired.
+//! - A key that an administrator has disabled is enabled only by an administrator.
 
 use crate::edit::Edit;
 use crate::error::{IdentityError, Problem};
@@ -39,6 +41,8 @@ pub struct NewAccessKey {
 #[derive(Clone, Debug, Default)]
 pub struct KeyChange {
     pub is_disabled: Option<bool>,
+    /// Whether the key's owner asks for `is_disabled`, without being an administrator.
+    pub is_by_owner: bool,
     /// The new [`AccessKey::policy`]. An empty string removes the policy.
     pub policy: Option<String>,
     /// The new [`AccessKey::expires_unix_ms`]. 0 means that the key never expires.
@@ -120,6 +124,7 @@ impl Edit<'_> {
             created_unix_ms: self.now_unix_ms,
             expires_unix_ms: new.expires_unix_ms,
             is_disabled: false,
+            is_disabled_by_owner: false,
             policy: new.policy,
             name: new.name,
             description: new.description,
@@ -186,6 +191,11 @@ impl Edit<'_> {
         self.check_policy(access_key, policy, PolicyKind::Session, stored).map(drop)
     }
 
+    /// Returns the record of an access key, with the changes that this edit has made.
+    pub fn access_key(&mut self, access_key: &str) -> Result<AccessKey, IdentityError> {
+        self.get(access_key)
+    }
+
     /// Fails unless `access_key` still has the same owner as in `authorized`, the key record against which
     /// the request was authorized. The key may have been removed since then, and another owner may have
     /// created a key with the same name.
@@ -199,6 +209,15 @@ impl Edit<'_> {
 
     pub fn change_key(&mut self, access_key: &str, change: KeyChange) -> Result<(), IdentityError> {
         let key: AccessKey = self.get(access_key)?;
+        let is_disabled_by_owner = match change.is_disabled {
+            Some(false) if change.is_by_owner && key.is_disabled_by_administrator() => {
+                return Err(Problem::AccessDenied.because(format!(
+                    "An administrator has disabled the access key {access_key}, so only an administrator can enable it."
+                )));
+            }
+            Some(is_disabled) => is_disabled && change.is_by_owner && !key.is_disabled_by_administrator(),
+            None => key.is_disabled_by_owner,
+        };
         let stored = key.policy.as_deref();
         let new_policy = change
             .policy
@@ -221,6 +240,7 @@ impl Edit<'_> {
             secret_version,
             policy,
             is_disabled: change.is_disabled.unwrap_or(key.is_disabled),
+            is_disabled_by_owner,
             expires_unix_ms: change.expires_unix_ms.or(key.expires_unix_ms).filter(|expires| *expires > 0),
             name: change.name.unwrap_or(key.name),
             description: change.description.unwrap_or(key.description),

@@ -5,6 +5,8 @@ use buckets_policy::PolicyError;
 /// The kinds of errors, by the names that IAM gives them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Problem {
+    /// The sender may not make this change to the record in its present state.
+    AccessDenied,
     NoSuchEntity,
     EntityAlreadyExists,
     /// The entity cannot be removed because something still depends on it.

@@ -297,8 +297,7 @@ impl Edit<'_> {
                 decode::<AccessKey>(next).is_some_and(|next| next.secret_version != key.secret_version)
             };
             if next.as_deref().is_none_or(is_replaced) {
-                let id = key.user.as_ref().map_or("root", |(_, id)| id.as_str());
-                let digits = digits_of(&format!("{}/{id}", key.account));
+                let digits = digits_of(&key.owner());
                 ended.entry(digits).or_default().insert((access_key.to_owned(), key.secret_version));
             }
         }

@@ -77,7 +77,8 @@ impl Edit<'_> {
     /// is assigned again.
     pub fn stop_person(&mut self, id: &str) -> Result<(), IdentityError> {
         let person: Person = self.get(id)?;
-        for (access_key, _) in person.access_keys(self.records()).iter().filter(|(_, key)| !key.is_disabled) {
+        let keys = person.access_keys(self.records());
+        for (access_key, _) in keys.iter().filter(|(_, key)| !key.is_disabled_by_administrator()) {
             self.change_key(access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
         }
         self.update_person(&person.profile.without_rights())

@@ -299,12 +299,35 @@ pub struct AccessKey {
     pub expires_unix_ms: Option<u64>,
     /// Whether requests signed with the key are refused.
     pub is_disabled: bool,
+    /// Whether the key's owner has disabled the key, and so may enable it again. A build that does not know this
+    /// field drops it, and then only an administrator can enable the key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_disabled_by_owner: bool,
     /// A policy that restricts the key to a subset of its user's permissions.
     pub policy: Option<String>,
     /// A human-readable name for the key.
     pub name: String,
     /// A human-readable description of the key.
     pub description: String,
+}
+
+impl AccessKey {
+    /// Whether the key is disabled, and its owner may not enable it.
+    pub fn is_disabled_by_administrator(&self) -> bool {
+        self.is_disabled && !self.is_disabled_by_owner
+    }
+
+    /// Returns the key in the state in which only an administrator can enable it.
+    #[must_use]
+    pub fn disabled_by_administrator(self) -> AccessKey {
+        AccessKey { is_disabled: true, is_disabled_by_owner: false, ..self }
+    }
+
+    /// Returns the account and the unique id of the key's owner, in the form of
+    /// [`Caller::link_owner`](crate::Caller::link_owner).
+    pub fn owner(&self) -> String {
+        format!("{}/{}", self.account, self.user.as_ref().map_or("root", |(_, id)| id.as_str()))
+    }
 }
 
 /// The key that protects session tokens, encrypted like the secret keys of users; in Base64.

@@ -32,6 +32,7 @@ mod http_1_0;
 mod iam;
 mod identity_turns;
 mod if_absent;
+mod key_state;
 mod limits;
 mod link_states;
 mod link_visits;

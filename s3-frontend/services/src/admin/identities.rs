@@ -2,7 +2,7 @@
 
 use super::limits::{from_record, limit};
 use super::people::creation::{self, Recipient};
-use super::{AdminResult, Refused, access_check, definitions, missing, needs_free_name, people, read_json};
+use super::{AdminResult, Refused, access_check, definitions, key_state, missing, needs_free_name, people, read_json};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;
@@ -15,7 +15,7 @@ use buckets_admin_api::{
 use buckets_engine::api::AccountId;
 use buckets_identity::person::{self, Person};
 use buckets_identity::{
-    AccessKey, Account, Caller, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, KeyChange, NewAccessKey,
+    AccessKey, Account, Caller, DEFAULT_ACCOUNT, Edit, Group, Holder, IdentityError, NewAccessKey,
     NewSession, Permissions, Problem, Records, Session, SessionPolicies, User, UserQuota, access_key_record,
     canonical_id, check_access_key, get, get_of_account, keys_of, list, list_of_account, policies, user_arn,
 };
@@ -260,10 +260,9 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         }
         IdentityRequest::EnableKey { access_key, is_enabled } => {
             let key = check_key(call, action, &records, &access_key)?;
-            let disable = || KeyChange { is_disabled: Some(!is_enabled), ..KeyChange::default() };
             change(call, |edit| {
                 edit.check_key_owner(&access_key, &key)?;
-                edit.change_key(&access_key, disable())
+                key_state::set_disabled(call, edit, &access_key, !is_enabled)
             })
             .await?;
         }

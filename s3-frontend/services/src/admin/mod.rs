@@ -18,6 +18,7 @@ mod folder_usage;
 mod identities;
 pub(super) mod identity_change;
 mod job_reports;
+mod key_state;
 mod lifecycle_preview;
 mod limits;
 pub(super) mod links;

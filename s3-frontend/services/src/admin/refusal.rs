@@ -50,6 +50,7 @@ impl From<ChangeError> for Refused {
             ChangeError::Refused(error) => error,
         };
         let (status, code) = match error.problem {
+            Problem::AccessDenied => (403, "AccessDenied"),
             Problem::NoSuchEntity => (404, "NoSuchEntity"),
             Problem::EntityAlreadyExists => (409, "EntityAlreadyExists"),
             Problem::DeleteConflict => (409, "DeleteConflict"),

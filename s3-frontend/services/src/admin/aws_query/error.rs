@@ -47,6 +47,7 @@ impl QueryError {
 impl From<IdentityError> for QueryError {
     fn from(IdentityError { problem, message }: IdentityError) -> QueryError {
         match problem {
+            Problem::AccessDenied => QueryError::new(403, "AccessDenied", message),
             Problem::NoSuchEntity => QueryError::missing(message),
             Problem::EntityAlreadyExists => QueryError::new(409, "EntityAlreadyExists", message),
             Problem::DeleteConflict => QueryError::new(409, "DeleteConflict", message),

@@ -112,14 +112,17 @@ impl InUse {
         let (fate, next) = match (kind, present) {
             ("key", _) => {
                 let key: AccessKey = serde_json::from_slice(&wanted).map_err(|_| unreadable(record))?;
+                let differs_in_state = differences.iter().all(|field| field.starts_with("isDisabled"));
                 match present {
-                    Some(_) if is_accepted && !key.is_disabled && differences == ["isDisabled"] => {
+                    Some(_) if is_accepted && !key.is_disabled && differs_in_state => {
                         (Fate::Reverted, Some(wanted))
                     }
                     Some(_) => (Fate::Kept, None),
                     None if !has_owner(stored, &key) => (Fate::Displaced, None),
-                    None if is_accepted || key.is_disabled => (Fate::Restored, Some(wanted)),
-                    None => (Fate::Disabled, Some(to_json(&AccessKey { is_disabled: true, ..key }).into())),
+                    None if is_accepted || key.is_disabled_by_administrator() => {
+                        (Fate::Restored, Some(wanted))
+                    }
+                    None => (Fate::Disabled, Some(to_json(&key.disabled_by_administrator()).into())),
                 }
             }
             ("user" | "group", _) if self.is_displaced(call, stored, name, &wanted).await => {

@@ -23,7 +23,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         call.env.yield_if_needed().await;
         let Some(access_key) = name.strip_prefix(&prefix) else { break };
         let Some(key) = get::<AccessKey>(&stored, access_key) else { continue };
-        if key.is_disabled || known.contains(access_key) || is_local(name, record) {
+        if key.is_disabled_by_administrator() || known.contains(access_key) || is_local(name, record) {
             continue;
         }
         let is_of_sender = call.caller.as_ref().is_some_and(|caller| caller.access_key == access_key);
@@ -32,7 +32,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         found.owner = owner_of(&key);
         found.is_disabled = request.disables && !is_of_sender;
         if found.is_disabled {
-            let next = Some(to_json(&AccessKey { is_disabled: true, ..key }).into());
+            let next = Some(to_json(&key.disabled_by_administrator()).into());
             changes.push(RecordChange { name: name.clone(), present: Some(record.clone()), next });
         }
         later.keys.push(found);

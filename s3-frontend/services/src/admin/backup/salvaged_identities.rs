@@ -295,7 +295,7 @@ impl<'a> Identities<'a> {
                     &name,
                     &format!("the record of its owner, {owner}, is lost or outdated"),
                 );
-            } else if is_of_person && may_people_gain_rights && !key.is_disabled {
+            } else if is_of_person && may_people_gain_rights && !key.is_disabled_by_administrator() {
                 self.disable_key(&name, "a revocation, group or policy of its owner may be lost");
             }
         }
@@ -344,6 +344,9 @@ impl<'a> Identities<'a> {
     fn disable_key(&mut self, name: &str, why: &str) {
         let mut fields: serde_json::Value = self.get(name).unwrap_or_default();
         fields["isDisabled"] = true.into();
+        if let Some(is_by_owner) = fields.get_mut("isDisabledByOwner") {
+            *is_by_owner = false.into();
+        }
         self.set(name, &fields);
         self.note(Fate::Restricted, name, &format!("it is disabled, because {why}"));
     }
@@ -353,7 +356,7 @@ impl<'a> Identities<'a> {
     fn disable_denied_accounts(&mut self) {
         const WHY: &str = "its account was denied";
         for (name, key) in self.all::<AccessKey>("key") {
-            if !key.is_disabled && self.was_denied(&account_record(&key.account)) {
+            if !key.is_disabled_by_administrator() && self.was_denied(&account_record(&key.account)) {
                 self.disable_key(&name, WHY);
             }
         }

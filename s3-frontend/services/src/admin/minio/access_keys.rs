@@ -13,6 +13,7 @@ use super::unsupported::SESSIONS;
 use super::users::{no_such_user, required};
 use super::{account, encrypted_body, ldap};
 use crate::admin::identity_change::{ChangeError, change};
+use crate::admin::key_state;
 use crate::admin::people::creation::{self, Recipient};
 use buckets_identity::person::{self, Person};
 use buckets_identity::{
@@ -282,7 +283,7 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>, is_for_dire
         let created = change(call, |edit| {
             let (access_key, secret_key) = edit.create_key(account.as_str(), owner.user(), new.clone())?;
             if is_disabled {
-                edit.change_key(&access_key, KeyChange { is_disabled: Some(true), ..KeyChange::default() })?;
+                key_state::set_disabled(call, edit, &access_key, true)?;
             }
             Ok((access_key, secret_key))
         });
@@ -332,17 +333,21 @@ pub(super) async fn update(call: &Call<'_>, body: &mut RequestBody<'_>) -> Minio
         new.new_status.as_deref().filter(|status| !status.is_empty()).map(Status::parse).transpose()?;
     let policy = policy_text(call, new.new_policy.as_ref())?;
     let changed = KeyChange {
-        is_disabled: status.map(|status| status == Status::Disabled),
         // An empty policy removes the key's own policy, so that the key inherits its user's permissions.
         policy: new.new_policy.is_some().then(|| policy.unwrap_or_default()),
         expires_unix_ms: expiration(call, new.new_expiration.as_deref())?,
         secret_key: new.new_secret_key.filter(|secret_key| !secret_key.is_empty()),
         name: new.new_name.filter(|name| !name.is_empty()),
         description: new.new_description.filter(|description| !description.is_empty()),
+        ..KeyChange::default()
     };
     change(call, |edit| {
         edit.check_key_owner(access_key, &key)?;
-        edit.change_key(access_key, changed.clone())
+        edit.change_key(access_key, changed.clone())?;
+        match status {
+            Some(status) => key_state::set_disabled(call, edit, access_key, status == Status::Disabled),
+            None => Ok(()),
+        }
     })
     .await?;
     Ok(Answer::NoContent)

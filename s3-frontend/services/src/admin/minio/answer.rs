@@ -151,6 +151,7 @@ impl From<ChangeError> for Refusal {
             ChangeError::Refused(error) => error,
         };
         let code = match error.problem {
+            Problem::AccessDenied => ErrorCode(403, "AccessDenied"),
             Problem::NoSuchEntity => ErrorCode(404, "NoSuchEntity"),
             Problem::EntityAlreadyExists => ErrorCode(409, "EntityAlreadyExists"),
             Problem::DeleteConflict => ErrorCode(409, "DeleteConflict"),

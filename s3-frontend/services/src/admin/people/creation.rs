@@ -8,10 +8,11 @@ use super::directory_check::{describe, describe_again, start_pass};
 use super::sender;
 use super::sign_in::with_names_of_keys;
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
+use crate::admin::key_state;
 use buckets_admin_api::CreatedKey;
 use buckets_engine::api::ObjectError;
 use buckets_identity::person::Profile;
-use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, KeyChange, NewAccessKey, Problem};
+use buckets_identity::{DEFAULT_ACCOUNT, IdentityError, NewAccessKey, Problem};
 use buckets_policy::{Action, IdentityKind};
 use buckets_s3_core::protocol::s3::error::{Code, S3Error, S3Result};
 use buckets_s3_core::server::call::Call;
@@ -101,7 +102,7 @@ where
             edit.update_person(&profile)?;
         }
         let (access_key, secret_key) = edit.create_key_of_person(&profile, new.clone())?;
-        edit.change_key(&access_key, KeyChange { is_disabled: Some(is_disabled), ..KeyChange::default() })?;
+        key_state::set_disabled(call, edit, &access_key, is_disabled)?;
         Ok(Ok((access_key, secret_key)))
     });
     let (access_key, secret_key) = created.await??;

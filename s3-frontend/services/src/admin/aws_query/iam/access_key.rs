@@ -3,7 +3,8 @@
 use super::page::Page;
 use super::{Iam, key_details};
 use crate::admin::aws_query::error::{QueryError, QueryResult};
-use buckets_identity::{AccessKey, Account, KeyChange, access_key_record, get, person};
+use crate::admin::key_state;
+use buckets_identity::{AccessKey, Account, access_key_record, get, person};
 use buckets_s3_core::protocol::s3::xml::writer::XmlWriter;
 
 pub(super) async fn create(iam: &Iam<'_>, xml: &mut XmlWriter) -> QueryResult<()> {
@@ -52,8 +53,7 @@ pub(super) async fn update(iam: &Iam<'_>) -> QueryResult<()> {
     };
     iam.change(|edit| {
         edit.check_key_owner(access_key, &key)?;
-        let change = KeyChange { is_disabled: Some(is_disabled), ..KeyChange::default() };
-        edit.change_key(access_key, change)
+        key_state::set_disabled(iam.call, edit, access_key, is_disabled)
     })
     .await
 }

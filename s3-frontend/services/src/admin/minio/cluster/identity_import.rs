@@ -514,9 +514,9 @@ pub(in crate::admin) fn import_key(
         is_disabled: (!wanted.is_enabled()).then_some(true),
         policy: policy.as_ref().map(Value::to_string),
         expires_unix_ms: wanted.expires_unix_ms(),
-        secret_key: None,
         name: Some(wanted.name.clone()),
         description: Some(wanted.description.clone()),
+        ..KeyChange::default()
     };
     let Some(present) = get::<AccessKey>(edit.records(), access_key) else {
         let new = NewAccessKey {

@@ -1,5 +1,6 @@
 //! Reports of who can reach what. A report may call something open that is not, but never the reverse.
 
+use crate::Way;
 use serde::{Deserialize, Serialize};
 
 /// GET: an [`AccessReport`] of what strangers can reach in the buckets that the sender administers.
@@ -15,6 +16,9 @@ pub const FROM_PARAMETER: &str = "from";
 #[serde(rename_all = "camelCase")]
 pub struct AccessReport {
     pub entries: Vec<AccessEntry>,
+    /// Where objects and their names are copied to, and what can have issued presigned URLs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ways: Vec<Way>,
     /// Sentences about what the entries do not show. Several pages can have the same note.
     pub notes: Vec<String>,
     /// Where the next page begins; `null` on the last page. A page without entries need not be the last.

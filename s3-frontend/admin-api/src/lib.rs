@@ -44,6 +44,7 @@
 //! GET    permissions?bucket=NAME               -> [String]: the actions of `admin:` that the sender may do, such as `admin:ServerInfo`
 //! GET    access/public?from=NEXT               -> AccessReport: a page of what strangers can reach
 //! GET    access/bucket?bucket=NAME&from=NEXT   -> AccessReport: a page of who can reach that bucket
+//! GET    access/ways?account=&user=&key=&bucket=&kinds=&from=NEXT -> Ways: a page of everything that gives access
 //! POST   identities             IdentityRequest -> see IdentityRequest
 //! POST   keys/secret            SecretKeyChange -> CreatedKey: replaces a secret key, such as the password of a user
 //! GET    keys/sso[?own]         SsoKeys: the lasting access keys of people who sign in with OpenID Connect or LDAP
@@ -144,6 +145,7 @@ mod topology;
 #[cfg(test)]
 mod typescript;
 mod verify;
+mod ways;
 mod workers;
 
 pub use access::{
@@ -251,6 +253,7 @@ pub use verify::{
     BadObject, ChunkId, ListedChunks, ListedDisk, PlacedPart, VERIFIED_GROUPS_MAX, VERIFY_PATH,
     VerifiedRecords, VerifyPlan, VerifyPosition, VerifyRequest, VersionSums, WrongUsage,
 };
+pub use ways::{WAYS_PATH, Way, WayKind, WayQuery, Ways};
 pub use workers::{WORKERS_PATH, Worker, WorkerError, WorkerState, Workers};
 
 /// Query parameter of the requests that add to a group, put a policy, add a target of notifications or

@@ -124,6 +124,7 @@ fn the_console_has_the_current_types() {
     all.visit::<api::UsageSample>();
     all.visit::<api::UserInfo>();
     all.visit::<api::UserUsage>();
+    all.visit::<api::Ways>();
     all.visit::<api::Workers>();
     let text = HEADER.to_owned() + &all.1.into_values().collect::<String>();
     if fs::read_to_string(FILE).unwrap() != text {

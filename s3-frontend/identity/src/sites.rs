@@ -73,7 +73,8 @@ pub fn is_default_account(name: &str) -> bool {
     crate::record::account_of_record(name) == Some(DEFAULT_ACCOUNT)
 }
 
-pub(crate) fn is_key_of_site(access_key: &str, key: &AccessKey) -> bool {
+/// Whether another site signs its requests with this access key.
+pub fn is_key_of_site(access_key: &str, key: &AccessKey) -> bool {
     access_key.starts_with(SITE_KEY_PREFIX) && key.user.is_none() && key.account == DEFAULT_ACCOUNT
 }
 

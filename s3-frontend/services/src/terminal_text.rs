@@ -34,6 +34,16 @@ pub fn document(text: &str) -> String {
     shown
 }
 
+/// Quotes `text`, if necessary, so that a shell reads it as one word.
+pub fn shell_word(text: &str) -> String {
+    let is_plain = |character: char| character.is_alphanumeric() || "/:.,_-+@%=".contains(character);
+    if !text.is_empty() && text.chars().all(is_plain) {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
 /// Returns a copy of the JSON value in which each string and each member name is escaped with [`line`].
 pub(crate) fn shown(value: &Value) -> Value {
     match value {

@@ -76,6 +76,7 @@ mod slow_requests;
 mod snapshot_access;
 mod sso_keys;
 mod sts;
+mod ways;
 mod websites;
 mod xml;
 

@@ -258,7 +258,7 @@ async fn check_rewind(call: &Call<'_>, task: &BatchTask, settings: &Rewind) -> S
 }
 
 /// All buckets that a job uses.
-fn bucket_names(task: &BatchTask) -> impl Iterator<Item = &String> {
+pub(super) fn bucket_names(task: &BatchTask) -> impl Iterator<Item = &String> {
     let to = match &task.action {
         BatchAction::Copy { to } | BatchAction::Move { to } => Some(&to.bucket),
         _ => None,

@@ -2,7 +2,9 @@
 
 use super::limits::{from_record, limit};
 use super::people::creation::{self, Recipient};
-use super::{AdminResult, Refused, access_check, definitions, key_state, missing, needs_free_name, people, read_json};
+use super::{
+    AdminResult, Refused, access_check, definitions, key_state, missing, needs_free_name, people, read_json,
+};
 use crate::admin::identity_change::{ChangeError, change, with_newest_records};
 use crate::admin::session_key::seal_session;
 use crate::usage_reports;

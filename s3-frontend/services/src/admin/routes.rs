@@ -25,9 +25,10 @@ type Handler<'a> = LocalBoxFuture<'a, AdminResult<Option<Vec<u8>>>>;
 
 /// Request paths that are refused until the node has loaded the identity records, because the node would
 /// otherwise report that there are no records.
-const PATHS_OF_RECORDS: [&str; 10] = [
+const PATHS_OF_RECORDS: &[&str] = &[
     api::PUBLIC_ACCESS_PATH,
     api::BUCKET_ACCESS_PATH,
+    api::WAYS_PATH,
     api::IDENTITIES_PATH,
     api::LINKS_PATH,
     api::RESUME_LINK_PATH,
@@ -90,6 +91,7 @@ fn route<'a>(
         (Get, api::BUCKET_RIGHTS_PATH) => json(permissions::in_bucket(call)),
         (Get, api::PUBLIC_ACCESS_PATH) => json(access::public(call)),
         (Get, api::BUCKET_ACCESS_PATH) => json(access::of_bucket(call)),
+        (Get, api::WAYS_PATH) => json(access::ways::answer(call)),
         (Post, api::SECRET_KEY_PATH) => json(secret_keys::replace(call, body)),
         (Get, api::SSO_KEYS_PATH) => json(sso_keys::list_people(call)),
         (Post, api::SSO_KEYS_PATH) => Box::pin(sso_keys::answer(call, body)),

@@ -59,6 +59,6 @@ pub(crate) use restore::report::awaits_confirmation;
 pub(crate) use restore::start::{confirm, may_lack_settings};
 pub(crate) use serve::serve;
 pub(crate) use state::SiteState;
-pub(crate) use status::{is_site, status};
+pub(crate) use status::{is_site, other_sites, status};
 pub(crate) use traffic::Traffic;
 pub(crate) use worker::work_with_sites;

@@ -9,7 +9,7 @@ use super::message::Behind;
 use super::restore::report;
 use super::state::SiteState;
 use super::{denials, history_record, ineffective, paused_buckets};
-use buckets_admin_api::{OtherSite, Sites};
+use buckets_admin_api::{OtherSite, SiteAddress, Sites};
 use buckets_engine::api::{IdentityRecords, ObjectError};
 use buckets_s3_core::server::Shared;
 use futures::future::try_join_all;
@@ -21,6 +21,11 @@ const PROBLEM_AFTER_MS: u64 = 10_000;
 /// Whether this deployment has other sites, as far as this node knows.
 pub(crate) fn is_site(shared: &Shared) -> bool {
     Group::from_shared(shared).is_some()
+}
+
+/// Returns the addresses of the other sites, without asking these sites.
+pub(crate) fn other_sites(shared: &Shared) -> Vec<SiteAddress> {
+    Group::from_shared(shared).into_iter().flat_map(|group| group.others).map(|site| site.address).collect()
 }
 
 /// Returns how far `site` lags behind this site's changes of objects. Returns `None` before the first

@@ -35,6 +35,7 @@ use buckets_admin_api::{
 use buckets_admin_api::{REPLICATION_TARGETS_PATH, ReplicationTargetInfo, ReplicationTargetRequest};
 use buckets_admin_api::{SITE_CONFIRMATION_PATH, SITES_PATH, SiteRequest, Sites};
 use buckets_admin_api::{SSO_KEYS_PATH, SsoKeyRequest, SsoKeys};
+use buckets_admin_api::{WAYS_PATH, WayQuery, Ways};
 use buckets_ring::TopologyJson;
 use buckets_ring::id::GroupId;
 use buckets_s3_core::protocol::s3::auth::metrics_token;
@@ -50,6 +51,15 @@ const SLOW_DOWN_PAUSES: [Duration; 3] =
 /// The response timeout for changes that involve a remote system. It is long because the server may first
 /// have to test the remote store, or to empty a cache.
 const REMOTE_CHANGE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Adds the notes of a page that the earlier pages did not have.
+fn add_new_notes(all: &mut Vec<String>, of_page: Vec<String>) {
+    for note in of_page {
+        if !all.contains(&note) {
+            all.push(note);
+        }
+    }
+}
 
 impl AdminClient {
     /// Returns a client for the same server that acts as the root user of `account`, with temporary
@@ -206,11 +216,33 @@ impl AdminClient {
                 bucket.map(|bucket| ("bucket", bucket)).into_iter().chain(from).collect();
             let page: AccessReport = self.ask("GET", path, &query, b"")?;
             all.entries.extend(page.entries);
-            for note in page.notes {
-                if !all.notes.contains(&note) {
-                    all.notes.push(note);
-                }
+            all.ways.extend(page.ways);
+            add_new_notes(&mut all.notes, page.notes);
+            all.next = page.next;
+            if all.next.is_none() {
+                return Ok(all);
             }
+        }
+    }
+
+    /// Returns all pages of the list of everything that gives access.
+    pub fn ways(&self, query: WayQuery<'_>) -> Result<Ways, AdminClientError> {
+        let WayQuery { account, user, key, bucket, kinds } = query;
+        let kinds = Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(",");
+        let mut all = Ways::default();
+        loop {
+            let given = [
+                ("account", account),
+                ("user", user),
+                ("key", key),
+                ("bucket", bucket),
+                ("kinds", Some(kinds.as_str())),
+                (FROM_PARAMETER, all.next.as_deref()),
+            ];
+            let query = Vec::from_iter(given.into_iter().filter_map(|(name, value)| Some((name, value?))));
+            let page: Ways = self.ask("GET", WAYS_PATH, &query, b"")?;
+            all.ways.extend(page.ways);
+            add_new_notes(&mut all.notes, page.notes);
             all.next = page.next;
             if all.next.is_none() {
                 return Ok(all);

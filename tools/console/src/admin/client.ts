@@ -56,6 +56,8 @@ import type {
   UsageSample,
   UserInfo,
   UserUsage,
+  Way,
+  Ways,
   Workers,
 } from "./types";
 
@@ -117,6 +119,16 @@ export const getBucketRights = (bucket: string, prefix: string) =>
 /** A page of who can reach a bucket. Without a bucket: of what strangers can reach. */
 export const getAccessReport = (bucket?: string, from?: string) =>
   call<AccessReport>(bucket ? "access/bucket" : "access/public", { query: { bucket, from } });
+/** All links that the user or access key has made, and that have not expired. */
+export async function getLinksOf(subject: { user?: string; key?: string }): Promise<Way[]> {
+  const all: Way[] = [];
+  for (let from: string | null = ""; from !== null; ) {
+    const page: Ways = await call<Ways>("access/ways", { query: { ...subject, kinds: "link", from } });
+    all.push(...page.ways);
+    from = page.next;
+  }
+  return all;
+}
 export const getBatchJobs = () => call<BatchJob[]>("batch-jobs");
 
 /** The newest ones of each node. */

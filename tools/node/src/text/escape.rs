@@ -9,6 +9,7 @@
 
 use crate::random;
 use buckets_s3_services::terminal_text;
+pub use buckets_s3_services::terminal_text::shell_word;
 use std::fmt::{self, Display};
 use std::io::{self, Write};
 use std::path::Path;
@@ -33,16 +34,6 @@ pub fn line(text: &str) -> String {
 /// escaped as in JSON.
 pub fn document(text: &str) -> String {
     terminal_text::document(text)
-}
-
-/// Quotes `text`, if necessary, so that a shell reads it as one word.
-pub fn shell_word(text: &str) -> String {
-    let is_plain = |character: char| character.is_alphanumeric() || "/:.,_-+@%=".contains(character);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 /// Quotes a path as one shell word, for a command that a message suggests.

@@ -6,7 +6,8 @@
 //!   Other accounts appear as the bucket's policy or access control list names them, and as the creators of links.
 //! - A page has a bounded size, and takes a bounded time.
 
-mod links;
+mod report_ways;
+pub(super) mod ways;
 
 use super::AdminResult;
 use buckets_admin_api::{AccessEntry, AccessGrant, AccessHolder, AccessReport, FROM_PARAMETER};
@@ -15,7 +16,7 @@ use buckets_identity::{
     Caller, DEFAULT_ACCOUNT, Group, Holder, Record, Records, Role, User, list_of_account_from, policies,
     policy_text,
 };
-use buckets_policy::{Action, PolicyKind, Senders};
+use buckets_policy::{Action, Senders};
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::authorize::reach::{SurveyedBucket, Wanted};
@@ -28,7 +29,7 @@ const PAGE_EXAMINED_MAX: usize = 250;
 const PAGE_BYTES_MAX: usize = 512 << 10;
 const PAGE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The kinds of holders that come before the links in the report of a bucket. A position among them is an index
+/// The kinds of holders that come before the links and other ways in the report of a bucket. A position among them is an index
 /// into this list and a name.
 const KINDS: [AccessHolder; 9] = [
     AccessHolder::Anybody,
@@ -101,12 +102,9 @@ pub(super) async fn public(call: &Call<'_>) -> AdminResult<AccessReport> {
     let started = call.env.now();
     let from = call.query(FROM_PARAMETER).unwrap_or_default();
     let mut page = Page::default();
-    if let Some(after) = from.strip_prefix(links::POSITION_START) {
-        links::add(call, &mut page, None, after, started).await?;
+    if let Some(from) = from.strip_prefix(report_ways::POSITION_START) {
+        report_ways::add(call, &mut page, None, from).await?;
         return Ok(page.report);
-    }
-    if from.is_empty() {
-        note_open_roles(call, &mut page).await;
     }
     let sees_all = call.check_deployment_admin().is_ok();
     let account = call.account();
@@ -134,22 +132,8 @@ pub(super) async fn public(call: &Call<'_>) -> AdminResult<AccessReport> {
         page.add(&bucket, AccessHolder::Anybody, "", anybody);
         page.add(&bucket, AccessHolder::AnyAccount, "", any_account);
     }
-    links::add(call, &mut page, None, "", started).await?;
+    report_ways::add(call, &mut page, None, "").await?;
     Ok(page.report)
-}
-
-/// Notes the roles of the sender's account through which strangers may reach buckets that are otherwise closed.
-async fn note_open_roles(call: &Call<'_>, page: &mut Page) {
-    let records = call.access.callers.records();
-    let account = call.account();
-    for (name, role) in list_of_account_from::<Role>(&records, account.as_str(), "") {
-        call.env.yield_if_needed().await;
-        if role.trust.document(PolicyKind::Trust).is_ok_and(|trust| trust.is_public()) {
-            page.note(&format!(
-                "Strangers may be able to assume the role {name}, whose trust policy does not name whom it trusts."
-            ));
-        }
-    }
 }
 
 /// Reports who can reach the bucket that the request names.
@@ -164,9 +148,10 @@ pub(super) async fn of_bucket(call: &Call<'_>) -> AdminResult<AccessReport> {
     }
     let started = call.env.now();
     let mut page = Page::default();
-    if let Some(after) = call.query(FROM_PARAMETER).and_then(|from| from.strip_prefix(links::POSITION_START))
+    if let Some(from) =
+        call.query(FROM_PARAMETER).and_then(|from| from.strip_prefix(report_ways::POSITION_START))
     {
-        links::add(call, &mut page, Some(name), after, started).await?;
+        report_ways::add(call, &mut page, Some(bucket), from).await?;
         return Ok(page.report);
     }
     let (first_kind, first_name) = position(call)?;
@@ -209,7 +194,7 @@ pub(super) async fn of_bucket(call: &Call<'_>) -> AdminResult<AccessReport> {
             page.add(&bucket, kind, &name, grants);
         }
     }
-    links::add(call, &mut page, Some(name), "", started).await?;
+    report_ways::add(call, &mut page, Some(bucket), "").await?;
     Ok(page.report)
 }
 

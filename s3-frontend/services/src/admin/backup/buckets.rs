@@ -13,6 +13,7 @@ use crate::setting_list::{Local, SETTINGS, Stored, When};
 use crate::sites::bucket_settings::{self, ACCESS, document_of, field_of, field_of_stored};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use buckets_admin_api::WayKind;
 use buckets_engine::api::{
     AccountId, BucketDocument, BucketInfo, FeatureChange, NewBucket, ObjectError, RemoteAccess,
     SettingsChange, SnapshotSchedule,
@@ -125,11 +126,35 @@ impl Bucket {
         STANDARD.decode(self.settings.get(&field_of(document))?.as_str()?).ok()
     }
 
-    /// Whether the bucket has a policy, or allows access control lists for itself and its objects.
+    /// Whether restoring the bucket could give its objects, or their names, to somebody without an access key.
     pub(super) fn may_grant_access(&self) -> bool {
         let without_acls = Ownership::BucketOwnerEnforced.name().as_bytes();
-        self.document(BucketDocument::Policy).is_some()
-            || self.document(BucketDocument::Ownership).is_some_and(|ownership| ownership != without_acls)
+        WayKind::ALL.iter().any(|kind| match kind {
+            WayKind::BucketPolicy => self.document(BucketDocument::Policy).is_some(),
+            WayKind::Acl => {
+                self.document(BucketDocument::Ownership).is_some_and(|ownership| ownership != without_acls)
+            }
+            WayKind::Replication => self.replication.is_some(),
+            WayKind::Notification => self.sends_events(),
+            // A website shows only what a policy or an ACL opens, and an access log stays in the account.
+            WayKind::Website | WayKind::AccessLog => false,
+            // These ways are not settings of a bucket.
+            WayKind::Key
+            | WayKind::Session
+            | WayKind::Link
+            | WayKind::Role
+            | WayKind::BatchJob
+            | WayKind::Tier
+            | WayKind::Site => false,
+        })
+    }
+
+    /// Whether the bucket has notification rules. Its change feed does not count, because the feed stays in
+    /// the deployment.
+    pub(super) fn sends_events(&self) -> bool {
+        self.document(BucketDocument::Notification).is_some_and(|text| {
+            !serde_json::from_slice::<NotificationRules>(&text).is_ok_and(|all| all.rules.is_empty())
+        })
     }
 
     /// Returns the human-readable names of the settings that differ between two buckets.

@@ -6,26 +6,15 @@
 //! need to remember that it is a trial: it has nothing that makes it write to these systems, even after a
 //! restart.
 
-use super::format::{Backup, Bucket};
+use super::format::Backup;
 use crate::sites::bucket_settings::field_of;
 use buckets_engine::api::BucketDocument;
-use buckets_s3_core::protocol::s3::notification::NotificationRules;
 
 const TIER: &str = "remote";
 const REPLICATION_TARGET: &str = "replication-target";
 const NOTIFICATION_TARGET: &str = "notification-target";
 /// The record that chooses the tier of the storage class `INTELLIGENT_TIERING`.
 const INTELLIGENT_TIERING: &str = "intelligent-tiering";
-
-impl Bucket {
-    /// Whether the bucket has notification rules. Its change feed does not count, because the feed stays in
-    /// the deployment.
-    fn sends_events(&self) -> bool {
-        self.document(BucketDocument::Notification).is_some_and(|text| {
-            !serde_json::from_slice::<NotificationRules>(&text).is_ok_and(|all| all.rules.is_empty())
-        })
-    }
-}
 
 impl Backup {
     /// Returns human-readable descriptions of the external systems to which a deployment restored from this

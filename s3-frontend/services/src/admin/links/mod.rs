@@ -76,7 +76,7 @@ pub(super) fn key_of(call: &Call<'_>, name: &str, link: &Link) -> Option<String>
 }
 
 /// Like [`key_of`], but hides the keys of an account that the sender does not administer.
-fn shown_key(call: &Call<'_>, name: &str, link: &Link) -> Option<String> {
+pub(super) fn shown_key(call: &Call<'_>, name: &str, link: &Link) -> Option<String> {
     call.is_admin_in(&link.account, Action::ListServiceAccounts).then(|| key_of(call, name, link))?
 }
 

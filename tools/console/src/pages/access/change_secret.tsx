@@ -5,6 +5,7 @@ import { changeSecretKey } from "../../admin/client";
 import type { CreatedKey } from "../../admin/types";
 import { currentSession, endAllSessions } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
+import { EndingLinks } from "./ending_links";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
 import { readPassword } from "./password";
@@ -47,6 +48,7 @@ export function ChangeSecret({ accessKey, isPassword, onClose }: ChangeSecretPro
         {isPassword && "The password is also the secret key for S3. "}The old one stops working at once, also for
         programs, sessions and shared links that depend on it. Other access keys stay valid.
       </Text>
+      <EndingLinks of={{ key: accessKey }} />
       {isOwn && own.field}
       <PasswordInput
         label={`New ${noun}`}

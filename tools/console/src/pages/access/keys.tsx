@@ -31,6 +31,7 @@ import { problemOf } from "../../ui/errors";
 import { formatDate } from "../../ui/format";
 import { KeyRound, Pencil, Plus, Trash2 } from "../../ui/icons";
 import { ChangeSecret } from "./change_secret";
+import { disableWithLinks, EndingLinks } from "./ending_links";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { confirmOwnLoss } from "./own_access";
@@ -130,9 +131,10 @@ export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
   const [isChanging, setChanging] = useState(false);
   const isPassword = accessKey === user;
   const enable = useMutation({
-    mutationFn: (isEnabled: boolean) => {
+    mutationFn: async (isEnabled: boolean) => {
+      const send = () => askIdentities("enableKey", { accessKey, isEnabled });
       if (!isEnabled) confirmOwnLoss({ accessKey });
-      return askIdentities("enableKey", { accessKey, isEnabled });
+      await (isEnabled ? send() : disableWithLinks({ key: accessKey }, send));
     },
   });
   return (
@@ -221,6 +223,7 @@ export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
             <Text size="sm">
               Programs that use it are rejected immediately, even with temporary credentials created with it.
             </Text>
+            <EndingLinks of={{ key: accessKey }} />
           </ActionModal>
         )}
       </Table.Td>

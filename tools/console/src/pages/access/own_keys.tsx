@@ -12,6 +12,7 @@ import { KeyRound, Plus } from "../../ui/icons";
 import { unlessRefused } from "../../ui/queries";
 import { ChangeSecret } from "./change_secret";
 import { CreateOwnKey } from "./create_own_key";
+import { EndingLinks } from "./ending_links";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
@@ -196,6 +197,7 @@ function ChangeDialog({ change, onClose }: ChangeDialogProps) {
         {explanation}
         {endsSession && " You signed in with this key, so your session ends, too."}
       </Text>
+      {!("enable" in change) && <EndingLinks of={{ key }} />}
       {secret.field}
     </ActionModal>
   );

@@ -2,7 +2,7 @@ import { Autocomplete, Badge, Button, Group, Skeleton, Stack, Table, Text } from
 import { useInfiniteQuery } from "@tanstack/react-query";
 import { useEffect, useRef, useState } from "react";
 import { getAccessReport } from "../../admin/client";
-import type { Ability, AccessEntry, AccessHolder } from "../../admin/types";
+import type { Ability, AccessEntry, AccessHolder, Way, WayKind } from "../../admin/types";
 import { Simulation } from "../../policy/simulation";
 import { goTo, pageLink, TextLink } from "../../router";
 import { useBuckets } from "../../s3/queries";
@@ -30,6 +30,22 @@ const ABILITIES: Record<Ability, string> = {
   destroy: "Destroy versions",
   manage: "Change who has access",
   other: "Other actions on",
+};
+
+const WAYS: Record<WayKind, string> = {
+  key: "Access key",
+  session: "Sessions and presigned URLs",
+  link: "Link",
+  role: "Role",
+  batchJob: "Batch job",
+  bucketPolicy: "Bucket policy",
+  acl: "Access control lists",
+  website: "Website",
+  accessLog: "Access log",
+  replication: "Replication",
+  notification: "Notifications",
+  tier: "Tier",
+  site: "Site",
 };
 
 /** Further pages of a report are loaded without a click until it has this many entries. */
@@ -122,6 +138,7 @@ function Report({ bucket }: { bucket?: string }) {
           </Table.Tbody>
         </Table>
       )}
+      <Ways ways={data.pages.flatMap(page => page.ways ?? [])} showsBucket={!bucket} />
       {hasNextPage && (
         <Button variant="light" loading={isFetching} onClick={() => fetchNextPage()}>
           Show more
@@ -134,6 +151,19 @@ function Report({ bucket }: { bucket?: string }) {
       ))}
     </Stack>
   );
+}
+
+/** Where objects and their names are copied to, and which keys can have signed presigned URLs. */
+function Ways({ ways, showsBucket }: { ways: Way[]; showsBucket: boolean }) {
+  const keys = ways.filter(way => way.kind === "key").map(key => key.name);
+  return ways
+    .filter(way => way.kind !== "key")
+    .map(({ kind, name, bucket, reaches }) => (
+      <Text key={`${kind}/${bucket}/${name}`} size="sm" style={{ overflowWrap: "anywhere" }}>
+        <b>{showsBucket && bucket ? `${WAYS[kind]} of ${bucket}` : WAYS[kind]}</b>: {reaches}.
+        {kind === "session" && keys.length > 0 && ` These keys reach the bucket: ${keys.join(", ")}.`}
+      </Text>
+    ));
 }
 
 function Entry({ entry, showsBucket }: { entry: AccessEntry; showsBucket: boolean }) {

@@ -18,6 +18,7 @@ import { SidePanel } from "../../ui/side_panel";
 import { useDraft } from "../../ui/use_draft";
 import { ChangeSecret } from "./change_secret";
 import { difference, setGroupsOfUser, setPolicies } from "./changes";
+import { EndingLinks } from "./ending_links";
 import { KeyTable } from "./keys";
 import { NamesInput } from "./names_input";
 import { confirmOwnLoss } from "./own_access";
@@ -141,6 +142,7 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
           onClose={() => setRemoving(false)}
         >
           <Text size="sm">Its access keys stop working at once. Its objects stay.</Text>
+          <EndingLinks of={{ user: name }} />
         </ActionModal>
       )}
     </SidePanel>

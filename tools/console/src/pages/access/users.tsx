@@ -10,6 +10,7 @@ import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { EmptyState } from "../../ui/empty_state";
 import { Plus, UserRound, Users as UsersIcon } from "../../ui/icons";
+import { disableWithLinks } from "./ending_links";
 import { ListSection } from "./list_section";
 import { Names } from "./names";
 import { NamesInput } from "./names_input";
@@ -62,9 +63,10 @@ export function Users({ selected }: { selected?: string }) {
 
 function UserRow({ user }: { user: UserInfo }) {
   const enable = useMutation({
-    mutationFn: (isEnabled: boolean) => {
+    mutationFn: async (isEnabled: boolean) => {
+      const send = () => askIdentities("enableUser", { name: user.name, isEnabled });
       if (!isEnabled) confirmOwnLoss({ users: [user.name] });
-      return askIdentities("enableUser", { name: user.name, isEnabled });
+      await (isEnabled ? send() : disableWithLinks({ user: user.name }, send));
     },
   });
   return (

@@ -2,8 +2,9 @@
 
 use super::access_check::{self, QuestionArgs};
 use super::date;
+use super::ways::{self, ListArgs};
 use crate::ctl::{CtlError, Output, ServerArgs, bucket_name};
-use buckets_admin_api::{Ability, AccessEntry, AccessHolder, AccessReport};
+use buckets_admin_api::{Ability, AccessEntry, AccessHolder, AccessReport, Way, WayKind};
 use buckets_tools_node::text::escape;
 use buckets_tools_node::verdict::Exit;
 use std::io::{self, Write};
@@ -14,6 +15,11 @@ pub(in crate::ctl) enum AccessCommand {
     Public(ServerArgs),
     /// Show who can read, write or destroy the objects of a bucket
     Bucket(BucketArgs),
+    /// List everything that gives access, with its creator and the command that ends it
+    ///
+    /// The list has access keys, links, roles, batch jobs, the settings that open a bucket or send its objects
+    /// elsewhere, tiers and sites.
+    List(ListArgs),
     /// Show whether a user may do something: allowed, denied, or on what it depends (exit code 3)
     ///
     /// The answer covers all objects of a bucket or folder, and all values of the condition keys that --condition
@@ -34,6 +40,7 @@ pub(in crate::ctl) fn run(command: AccessCommand, out: &mut Output<'_>) -> Resul
     let (server, bucket) = match command {
         AccessCommand::Public(server) => (server, None),
         AccessCommand::Bucket(BucketArgs { bucket, server }) => (server, Some(bucket)),
+        AccessCommand::List(args) => return ways::list(args, out),
         AccessCommand::Check(args) => return access_check::check(args, out),
     };
     let report = server.connect()?.access_report(bucket.as_deref())?;
@@ -69,6 +76,14 @@ fn write_text(out: &mut dyn Write, report: &AccessReport) -> io::Result<()> {
             for limit in &grant.limits {
                 writeln!(out, "           {}", escape::line(limit))?;
             }
+        }
+    }
+    let (keys, others): (Vec<&Way>, Vec<&Way>) = report.ways.iter().partition(|way| way.kind == WayKind::Key);
+    for way in others {
+        writeln!(out, "{}", escape::line(&ways::summary(way)))?;
+        if way.kind == WayKind::Session && !keys.is_empty() {
+            let names = Vec::from_iter(keys.iter().map(|key| key.name.as_str())).join(", ");
+            writeln!(out, "  these keys reach the bucket: {}", escape::line(&names))?;
         }
     }
     report.notes.iter().try_for_each(|note| writeln!(out, "{note}"))
@@ -125,6 +140,7 @@ mod tests {
         };
         let report = AccessReport {
             entries: vec![closed, entry, of_link],
+            ways: Vec::new(),
             notes: vec!["A note.".to_owned()],
             next: None,
         };

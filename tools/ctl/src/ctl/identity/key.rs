@@ -2,10 +2,11 @@
 
 use super::secret_key::{self, NewSecret};
 use super::sso::{self, SsoCommand};
+use super::ways::{self, Ending};
 use super::{IdentityArgs, change, create_key, date, read_policy, read_secret, remove, user_flags};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output, ServerArgs};
-use buckets_admin_api::{IdentityRequest, KeyInfo, UserInfo};
+use buckets_admin_api::{IdentityRequest, KeyInfo, UserInfo, WayQuery};
 use buckets_client::AdminClientError;
 use buckets_tools_node::keys::credentials::{Credentials, hmac};
 use buckets_tools_node::text::age::{AgeLimit, unix_ms};
@@ -149,7 +150,8 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
         KeyCommand::Remove(NamedArgs { access_key, server }) => {
             let client = server.connect()?;
             let request = IdentityRequest::RemoveKey { access_key: access_key.clone() };
-            remove(out, &client, &request, &access_key)
+            let subject = WayQuery { key: Some(&access_key), ..WayQuery::default() };
+            ways::end(&client, subject, Ending::RemovingKey, || remove(out, &client, &request, &access_key))
         }
         KeyCommand::Secret(SecretArgs { access_key, new }) => secret_key::replace(access_key, new, out),
         KeyCommand::Disable(args) => enable(args, false, out),
@@ -201,7 +203,9 @@ fn enable(
     let client = server.connect()?;
     let request = IdentityRequest::EnableKey { access_key: access_key.clone(), is_enabled };
     let done = format!("{} {access_key}", if is_enabled { "enabled" } else { "disabled" });
-    change(out, &client, &request, &access_key, &done)
+    let mut send = || change(out, &client, &request, &access_key, &done);
+    let subject = WayQuery { key: Some(&access_key), ..WayQuery::default() };
+    if is_enabled { send() } else { ways::end(&client, subject, Ending::Disabling, send) }
 }
 
 #[cfg(test)]

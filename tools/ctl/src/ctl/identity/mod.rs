@@ -13,6 +13,7 @@ pub(super) mod role;
 mod secret_key;
 mod sso;
 pub(super) mod user;
+pub(super) mod ways;
 
 use super::{Confirmation, CtlError, Output, ServerArgs, or_unknown, read_text};
 use buckets_admin_api::{CreatedKey, IdentityRequest};

@@ -3,10 +3,11 @@
 use super::limit::{self, LimitArgs};
 use super::quota::{NewQuota, describe, describe_use};
 use super::secret_key::{self, NewSecret};
+use super::ways::{self, Ending};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove, user_flags};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use buckets_admin_api::{IdentityRequest, LimitHolder, QuotaUsage, UserInfo, UserUsage};
+use buckets_admin_api::{IdentityRequest, LimitHolder, QuotaUsage, UserInfo, UserUsage, WayQuery};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
@@ -141,8 +142,9 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
         }
         UserCommand::Remove(NamedArgs { name, common }) => {
             let (account, client) = common.connect()?;
-            let request = IdentityRequest::RemoveUser { account, name: name.clone() };
-            remove(out, &client, &request, &name)
+            let request = IdentityRequest::RemoveUser { account: account.clone(), name: name.clone() };
+            let subject = WayQuery { account: account.as_deref(), user: Some(&name), ..WayQuery::default() };
+            ways::end(&client, subject, Ending::RemovingUser, || remove(out, &client, &request, &name))
         }
         UserCommand::Password(PasswordArgs { name, new }) => secret_key::replace(name, new, out),
         UserCommand::Disable(args) => enable(args, false, out),
@@ -186,7 +188,9 @@ fn enable(
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
     let (account, client) = common.connect()?;
-    let request = IdentityRequest::EnableUser { account, name: name.clone(), is_enabled };
+    let request = IdentityRequest::EnableUser { account: account.clone(), name: name.clone(), is_enabled };
     let done = format!("{} {name}", if is_enabled { "enabled" } else { "disabled" });
-    change(out, &client, &request, &name, &done)
+    let mut send = || change(out, &client, &request, &name, &done);
+    let subject = WayQuery { account: account.as_deref(), user: Some(&name), ..WayQuery::default() };
+    if is_enabled { send() } else { ways::end(&client, subject, Ending::Disabling, send) }
 }

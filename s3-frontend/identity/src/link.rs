@@ -108,7 +108,9 @@ impl<'de> Deserialize<'de> for Link {
             (link.bucket, link.is_suspended) = (rest.to_owned(), true);
         }
         // If version 0.5.0 has rewritten the record without `content`, the mark stays, and the link has no bucket.
-        if let Some(rest) = link.bucket.strip_prefix(CONTENT_MARK).filter(|_| link.content.is_some()) {
+        if link.content.is_some()
+            && let Some(rest) = link.bucket.strip_prefix(CONTENT_MARK)
+        {
             link.bucket = rest.to_owned();
         }
         Ok(link)

@@ -25,8 +25,10 @@ pub(super) fn find(shared: &Shared, name: &str, unix_ms: u64) -> S3Result<Rc<Cal
 /// its bucket.
 pub fn load(shared: &Shared, name: &str, link: &Link, unix_ms: u64) -> S3Result<Caller> {
     // The visitor learns only whether another attempt may help.
-    let caller = examine(shared, name, link, unix_ms).map_err(|error| error.code)?;
-    caller.ok().filter(|_| !link.is_suspended).ok_or_else(|| Code::AccessDenied.into())
+    match examine(shared, name, link, unix_ms).map_err(|error| error.code)? {
+        Ok(caller) if !link.is_suspended => Ok(caller),
+        _ => Err(Code::AccessDenied.into()),
+    }
 }
 
 /// Builds the caller of the link `name`, even if the link is suspended, or says why the link has ended. The outer

@@ -168,7 +168,8 @@ fn resume(
             return Err(CtlError::Other(format!("nothing was resumed, because there is no link {name}")));
         }
     }
-    let (mut resumed, mut unchanged) = (Vec::new(), Vec::new());
+    let mut resumed = Vec::new();
+    let mut unchanged = Vec::new();
     for link in links {
         // A link whose key is disabled stays suspended, or else enabling the key would open the link unnoticed.
         if link.state == LinkState::Suspended {

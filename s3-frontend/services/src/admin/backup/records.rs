@@ -257,9 +257,10 @@ pub(super) async fn prepared(
         // A missing link may have been revoked after the backup, so the link comes back suspended.
         (Kind::Link, _) => {
             let link: Link = serde_json::from_str(&record.text).map_err(|_| unreadable(record))?;
-            let bucket =
-                call.store.cached_bucket(&link.bucket).filter(|_| !link.is_expired(call.context.unix_ms));
-            let Some(bucket) = bucket else { return Ok(None) };
+            if link.is_expired(call.context.unix_ms) {
+                return Ok(None);
+            }
+            let Some(bucket) = call.store.cached_bucket(&link.bucket) else { return Ok(None) };
             let bucket_birth = crate::sites::birth::of_bucket(call, &bucket).unwrap_or_default();
             let attached =
                 Link { bucket_id: bucket.id.to_string(), bucket_birth, is_suspended: true, ..link };

@@ -91,7 +91,7 @@ pub(in crate::admin) async fn create(call: &Call<'_>, body: &mut RequestBody<'_>
         key: new.key,
         created_unix_ms: now_unix_ms,
         expires_unix_ms: Some(end_unix_ms).filter(|end| *end != u64::MAX),
-        content: object.as_ref().filter(|_| !follows).map(|object| content_of(&bucket, object)),
+        content: if follows { None } else { object.as_ref().map(|object| content_of(&bucket, object)) },
         ..Link::default()
     };
     let scope = LinkScope::new("", [0; 32], &link, *bucket.info.id.as_bytes());

@@ -37,7 +37,8 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Links> {
     let caller = sender(call)?;
     let action = Action::ListServiceAccounts;
     let parameter = |name| call.query(name).filter(|value| !value.is_empty());
-    let (bucket, access_key) = (parameter("bucket"), parameter("accessKey"));
+    let bucket = parameter("bucket");
+    let access_key = parameter("accessKey");
     let mut wants_all = parameter("all") == Some("true");
     if wants_all {
         call.check_admin(action)?;

@@ -36,6 +36,10 @@ pub struct AccessEntry {
     pub kind: AccessHolder,
     /// The name of the user, group, role, policy or link, or the id of the account. Empty for strangers.
     pub name: String,
+    /// The name of the account whose id is `name`, if the sender may know it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub account_name: Option<String>,
     /// `null` unless the entry is for a link.
     pub link: Option<AccessLink>,
     /// Only a link repeats the grants of `anybody`, and an `account` does not repeat those of `anyAccount`.

@@ -12,7 +12,7 @@ pub(crate) struct WithBucketTags<'a>(pub(crate) &'a dyn Context);
 impl Context for WithBucketTags<'_> {
     fn value(&self, key: &ConditionKey, nth: usize) -> Option<Value<'_>> {
         if KeyName::OF_BUCKET_TAGS.contains(&key.name) && !self.0.replaces(key) {
-            self.0.bucket_tag(&key.detail).filter(|_| nth == 0).map(Value::Text)
+            if nth == 0 { self.0.bucket_tag(&key.detail).map(Value::Text) } else { None }
         } else {
             self.0.value(key, nth)
         }

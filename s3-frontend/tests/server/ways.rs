@@ -119,6 +119,9 @@ fn users_and_tenants_see_only_their_own_ways() {
             notes.contains(&format!("assume the role of-tenant of the account tenant ({id}),")),
             "{notes}"
         );
+        tenant.put("/theirs", "").await.expect(200);
+        let entries = report(&mut root, &format!("{BUCKET_ACCESS_PATH}?bucket=theirs")).await.entries;
+        assert_eq!((&entries[0].name, entries[0].account_name.as_deref()), (&id, Some("tenant")));
         assert!(!report(&mut tenant, PUBLIC_ACCESS_PATH).await.notes.join("\n").contains("of-operator"));
     });
 }

@@ -117,7 +117,7 @@ def test_the_book_for_users_names_no_other_release():
 
 def test_each_earlier_level_has_its_steps_for_an_upgrade():
     *earlier, _newest = re.findall(r"^\| (\d+) \| `[0-9a-f]{8}` \|", text_of("docs/formats.md"), re.MULTILINE)
-    rows = re.findall(rf"^\| ([\d, ]+) \| .* \| \[{re.escape(VERSION)}\]\(#", text_of("CHANGELOG.md"), re.MULTILINE)
+    rows = re.findall(rf"^\| ([\d, ]+) \| .* \| .*\[{re.escape(VERSION)}\]\(#", text_of("CHANGELOG.md"), re.MULTILINE)
     assert earlier and set(earlier) <= set(", ".join(rows).split(", "))
 
 

@@ -185,9 +185,8 @@ impl Call<'_> {
     /// Like [`Call::find_granted`], with the meaning that the built-in policy `readonly` has in this mode.
     async fn find_with_readonly(&self, action: Action, place: Place<'_>) -> S3Result<Finding> {
         let granted = self.find_granted(action, place).await?;
-        let Some(reader) = self.as_reader_of_versions().filter(|_| action == Action::GetObjectVersion) else {
-            return Ok(granted);
-        };
+        let reader = if action == Action::GetObjectVersion { self.as_reader_of_versions() } else { None };
+        let Some(reader) = reader else { return Ok(granted) };
         let of_reader = self.as_sent_by(Some(Rc::new(reader))).find_in_all_objects(action, place);
         Ok(granted.or(of_reader.and(Action::GetObject, &self.find_in_all_objects(Action::GetObject, place))))
     }

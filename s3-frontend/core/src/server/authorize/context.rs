@@ -344,9 +344,8 @@ impl<'a> RequestKeys<'a> {
             KeyName::AwsUserAgent => call.header("user-agent"),
             KeyName::AwsRequestedRegion => Some(&call.options.region),
             KeyName::AwsRequestTag => self.new_bucket_tags()?.get_in_any_case(&key.detail),
-            KeyName::AwsResourceTag | KeyName::S3BucketTag => {
-                self.bucket_tag(&key.detail).filter(|_| self.has_abac)
-            }
+            KeyName::AwsResourceTag | KeyName::S3BucketTag if !self.has_abac => None,
+            KeyName::AwsResourceTag | KeyName::S3BucketTag => self.bucket_tag(&key.detail),
             KeyName::S3AuthType => call.signature.map(|signature| match signature.place {
                 SignaturePlace::Header => "REST-HEADER",
                 SignaturePlace::Query => "REST-QUERY-STRING",

@@ -6,6 +6,7 @@
 //!   Other accounts appear as the bucket's policy or access control list names them, and as the creators of links.
 //! - A page has a bounded size, and takes a bounded time.
 
+mod account_names;
 mod report_ways;
 pub(super) mod ways;
 
@@ -62,11 +63,22 @@ impl Page {
     }
 
     /// Adds an entry, unless it would say nothing.
-    fn add(&mut self, bucket: &SurveyedBucket, kind: AccessHolder, name: &str, grants: Vec<AccessGrant>) {
+    fn add(
+        &mut self,
+        call: &Call<'_>,
+        bucket: &SurveyedBucket,
+        kind: AccessHolder,
+        name: &str,
+        grants: Vec<AccessGrant>,
+    ) {
         let is_website = kind == AccessHolder::Anybody && bucket.is_website();
         if is_website || !grants.is_empty() {
             let bucket = bucket.access.info.name.clone();
-            self.push(AccessEntry { bucket, is_website, kind, name: name.to_owned(), link: None, grants });
+            let is_account =
+                matches!(kind, AccessHolder::Account | AccessHolder::Root | AccessHolder::Members);
+            let account_name = if is_account { account_names::name_of(call, name) } else { None };
+            let name = name.to_owned();
+            self.push(AccessEntry { bucket, is_website, kind, name, account_name, link: None, grants });
         }
     }
 
@@ -129,8 +141,8 @@ pub(super) async fn public(call: &Call<'_>) -> AdminResult<AccessReport> {
             found => call.survey(found?),
         };
         let [anybody, any_account] = of_strangers(call, &bucket, Wanted::Public).await;
-        page.add(&bucket, AccessHolder::Anybody, "", anybody);
-        page.add(&bucket, AccessHolder::AnyAccount, "", any_account);
+        page.add(call, &bucket, AccessHolder::Anybody, "", anybody);
+        page.add(call, &bucket, AccessHolder::AnyAccount, "", any_account);
     }
     report_ways::add(call, &mut page, None, "").await?;
     Ok(page.report)
@@ -191,7 +203,7 @@ pub(super) async fn of_bucket(call: &Call<'_>) -> AdminResult<AccessReport> {
                     grants
                 }
             };
-            page.add(&bucket, kind, &name, grants);
+            page.add(call, &bucket, kind, &name, grants);
         }
     }
     report_ways::add(call, &mut page, Some(bucket), "").await?;

@@ -4,11 +4,11 @@
 //! list.
 
 use super::Page;
+use super::account_names::of_account;
 use super::ways::{self, PageEnd, Scope};
 use buckets_admin_api::{AccessEntry, AccessHolder, AccessLink, Way, WayKind};
-use buckets_engine::api::AccountId;
+use buckets_identity::get;
 use buckets_identity::link::Link;
-use buckets_identity::{DEFAULT_ACCOUNT, get};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
@@ -83,13 +83,7 @@ pub(super) async fn add(
 }
 
 fn note_of_public_role(call: &Call<'_>, role: &Way) -> String {
-    let account = role.account.as_deref().unwrap_or(DEFAULT_ACCOUNT);
-    let of_account = match AccountId::parse(account) {
-        Some(id) if id != call.account() => {
-            format!(" of the account {} ({id})", call.access.callers.account(id).name)
-        }
-        _ => String::new(),
-    };
+    let of_account = of_account(call, role.account.as_deref().unwrap_or_default());
     format!(
         "Strangers may be able to assume the role {}{of_account}, whose trust policy does not name whom it trusts.",
         role.name
@@ -128,6 +122,7 @@ async fn add_link(
             is_website: false,
             kind: AccessHolder::Link,
             name: name.to_owned(),
+            account_name: None,
             link: Some(AccessLink {
                 key: link.key,
                 creator: link.creator,

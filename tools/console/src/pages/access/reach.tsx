@@ -167,11 +167,12 @@ function Ways({ ways, showsBucket }: { ways: Way[]; showsBucket: boolean }) {
 }
 
 function Entry({ entry, showsBucket }: { entry: AccessEntry; showsBucket: boolean }) {
+  const name = entry.accountName ? `${entry.accountName} (${entry.name})` : entry.name;
   return (
     <Table.Tr style={{ overflowWrap: "anywhere", verticalAlign: "top" }}>
       <Table.Th scope="row" w="35%" pl={0}>
         {showsBucket && <TextLink href={pageLink(["access", "reach", entry.bucket])}>{entry.bucket}</TextLink>}
-        <Text size="sm">{`${HOLDERS[entry.kind]} ${entry.name}`.trim()}</Text>
+        <Text size="sm">{`${HOLDERS[entry.kind]} ${name}`.trim()}</Text>
         {entry.isWebsite && <Badge variant="light">Website</Badge>}
       </Table.Th>
       <Table.Td>

@@ -90,7 +90,10 @@ fn write_text(out: &mut dyn Write, report: &AccessReport) -> io::Result<()> {
 }
 
 fn holder(entry: &AccessEntry) -> String {
-    let name = &entry.name;
+    let name = match &entry.account_name {
+        Some(account_name) => format!("{account_name} ({})", entry.name),
+        None => entry.name.clone(),
+    };
     match entry.kind {
         AccessHolder::Anybody => "anybody".to_owned(),
         AccessHolder::AnyAccount => "anybody with a key of another account".to_owned(),
@@ -125,6 +128,7 @@ mod tests {
             is_website: true,
             kind: AccessHolder::Anybody,
             name: String::new(),
+            account_name: None,
             link: None,
             grants: vec![grant],
         };
@@ -135,6 +139,7 @@ mod tests {
             is_website: false,
             kind: AccessHolder::Link,
             name: "12ab".to_owned(),
+            account_name: None,
             link: Some(link),
             grants: Vec::new(),
         };

@@ -1,6 +1,7 @@
 //! Describes the ways that act as an identity: access keys, sessions, links, roles and batch jobs.
 
 use super::listing::{Listing, command};
+use crate::admin::access::account_names::of_account;
 use crate::admin::batch_jobs::bucket_names;
 use crate::admin::links::state::{LinkStatus, status_of};
 use crate::admin::links::{is_in_reach, key_of, shown_key};
@@ -49,7 +50,7 @@ impl Listing<'_> {
         }
         let owner = person::name_of_owner(self.records, &key).unwrap_or_else(|| "the root user".to_owned());
         let limit = if key.policy.is_some() { ", within the key's policy" } else { "" };
-        let reaches = format!("its holder can do what {owner} may{limit}");
+        let reaches = format!("its holder can do what {owner}{} may{limit}", of_account(call, &key.account));
         Ok(Some(Way {
             created_unix_ms: Some(key.created_unix_ms),
             closed_because,
@@ -158,6 +159,7 @@ impl Listing<'_> {
         let is_public = role.trust.document(PolicyKind::Trust).is_ok_and(|trust| trust.is_public());
         let who =
             if is_public { "strangers may be able to" } else { "those whom its trust policy names can" };
+        let reaches = format!("{who} do what the role{} may", of_account(self.call, account));
         let remove = match account {
             DEFAULT_ACCOUNT => "bucketsctl role remove".to_owned(),
             other => format!("bucketsctl role remove --account {other}"),
@@ -166,7 +168,7 @@ impl Listing<'_> {
             account: Some(account.to_owned()),
             created_unix_ms: Some(role.created_unix_ms),
             is_public,
-            ..Way::new(WayKind::Role, name, format!("{who} do what the role may"), command(&remove, name))
+            ..Way::new(WayKind::Role, name, reaches, command(&remove, name))
         }))
     }
 

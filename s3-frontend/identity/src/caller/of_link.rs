@@ -77,7 +77,8 @@ impl Caller {
     /// Returns the caller's long-lived access key, or the key for which the caller's session
     /// [stands](Caller::stands_for_key). Returns `None` for other sessions, because they are meant to end on time.
     pub fn lasting_key(&self) -> Option<&str> {
-        self.lineage.parent_key.as_deref().filter(|_| self.issued_unix_ms.is_none() || self.stands_for_key)
+        let is_like_key = self.issued_unix_ms.is_none() || self.stands_for_key;
+        if is_like_key { self.lineage.parent_key.as_deref() } else { None }
     }
 
     /// Returns the `secret_version` of the caller's long-lived access key, or 0 if that key has no record.

@@ -1,5 +1,7 @@
 """The files in deploy/ are accepted by the programs that read them, and refer only to metrics, flags and settings that exist."""
 
+import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -7,8 +9,6 @@ import re
 import shlex
 import shutil
 import subprocess
-import urllib.error
-import urllib.request
 
 import kubernetes_validate
 import pytest
@@ -349,8 +349,20 @@ def test_load_balancers_pass_requests_on(server, bucket, tmp_path, name, file, c
         balanced = server.client(endpoint=f"http://127.0.0.1:{port}")
         balanced.put_object(Bucket=bucket, Key="cat", Body=b"cat")
         assert balanced.get_object(Bucket=bucket, Key="cat")["Body"].read() == b"cat"
+        long = {"Metadata": {f"field-{number:03}": "x" * 16 for number in range(80)}, "ContentDisposition": "attachment; " + "x" * 1500}
+        balanced.put_object(Bucket=bucket, Key="long", **long)
+        answer = balanced.get_object(Bucket=bucket, Key="long", ResponseCacheControl="x" * 18_000)
+        assert {name: answer[name] for name in long} == long
+        with pytest.raises(balanced.exceptions.NoSuchBucket):
+            balanced.list_objects_v2(Bucket="metrics")
+
+        def status(path, authorization):
+            with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=10)) as connection:
+                connection.request("GET", f"/{path}", headers={} if authorization is None else {"Authorization": authorization})
+                return connection.getresponse().status
+
         unsigned = ("metrics", "metrics?Signature=x", "metrics?x=?X-Amz-Credential=x", "metrics?x=;X-Amz-Credential=x")
-        for path in (*unsigned, "minio/v2/metrics/node", "minio/metrics/v3"):
-            for headers in ({}, {"Authorization": ""}):
-                with pytest.raises(urllib.error.HTTPError, match="404"):
-                    urllib.request.urlopen(urllib.request.Request(f"http://127.0.0.1:{port}/{path}", headers=headers), timeout=10)
+        for path in (*unsigned, "minio/v2/metrics/node", "minio/metrics/v3", "minio/prometheus/metrics"):
+            for authorization in (None, "", "Basic YTpi", "Bearer x", "Bearer eyJx", "Bearer eyJx:y"):
+                assert status(path, authorization) == 404, (path, authorization)
+        assert status("metrics?X-Amz-Credential=x", "Bearer eyJx") == 404

@@ -112,7 +112,8 @@ pub fn bounds(request: &Request<'_>, policies: &Policies<'_>, senders: Senders, 
     let found = Survey::new(request, policies, senders, acls).bounds(&scope_of(request));
     if request.effort.is_used_up() {
         let by = Reason::TooManyWildcards;
-        let (best, worst) = (Decision::Allowed { by }, Decision::Denied { by });
+        let best = Decision::Allowed { by };
+        let worst = Decision::Denied { by };
         return Bounds { best, worst, exceptions: Vec::new(), depends_on_values: true };
     }
     found

@@ -34,7 +34,7 @@ DELIVERING = {"batchJob", "accessLog", "replication", "notification", "tier", "s
 def new_server():
     server = Server("data")
     server.website_port = free_port()
-    return server.configure(f'access_log_every = "1s"\n[websites]\nlisten = "127.0.0.1:{server.website_port}"\ndomains = ["localhost"]\n')
+    return server.configure(f'[limits]\naccess_log_every = "1s"\n[websites]\nlisten = "127.0.0.1:{server.website_port}"\ndomains = ["localhost"]\n')
 
 
 def shell_of(node, keys=None):
@@ -95,6 +95,7 @@ class Scene:
         make(" ".join(map(str, adding("elsewhere", store.endpoint, "replication", (store.access_key, store.secret_key), folder))))
         s3.put_bucket_replication(Bucket="replication", ReplicationConfiguration=rules(target="elsewhere"))
         make(f"event target add hook --url {url}")
+        self.peer.control("event", "target", "add", "hook", "--url", url, check=True)
         rule = {"QueueArn": "arn:minio:sqs::hook:webhook", "Events": ["s3:ObjectCreated:*"]}
         s3.put_bucket_notification_configuration(Bucket="notification", NotificationConfiguration={"QueueConfigurations": [rule]})
         remote = f"--remote-access-key {store.access_key} --remote-secret-file {folder / 'secret'}"
@@ -107,7 +108,7 @@ class Scene:
         node.client().delete_object(Bucket="copies", Key="file")
         node.control("bucket", "quota", "reports", "--unlimited", check=True)
         node.control("site", "add", "peer", self.peer.endpoint, *remote.split(), "--own-name", "home", check=True)
-        node.control("site", "status", "--wait=60", check=True)
+        node.control("site", "status", "--wait=50", check=True)
 
     def new_node(self):
         return self.stack.enter_context(new_server()).start()
@@ -154,7 +155,7 @@ class Scene:
         def found():
             return {kind for kind, request in requests.items() if request()}
 
-        wait_until(lambda: expected <= found(), 60, lambda: f"these do not work: {expected - found()}")
+        wait_until(lambda: expected <= found(), 30, lambda: f"these do not work: {expected - found()}")
         if DELIVERING - expected:
             time.sleep(3)
         return found()
@@ -210,7 +211,7 @@ def restore_into_new(scene):
     backup.make(scene.node, "--init")
     assert scene.node.terminate() == 0
     node = scene.new_node()
-    backup.restore(node, "--take-over")
+    assert "suspended" in backup.restore(node, "--take-over", status=3).stderr
     return node
 
 
@@ -241,7 +242,7 @@ def salvage(scene):
     done = Shell().attempt(" ".join(["bucketsctl", *salvage_arguments(scene.node.folders, scene.folder, scene.folder / "salvaged")]))
     node = scene.new_node()
     restored = shell_of(node).attempt(advised(done.stdout + done.stderr, "bucketsctl backup restore") + " --take-over")
-    assert restored.returncode in (0, 3), restored
+    assert restored.returncode == 3 and "suspended" in restored.stderr, restored
     return node
 
 
@@ -256,12 +257,12 @@ TABLE = {
     "a new secret": (with_command("key", "secret", "maker", tells=COUNTED), KINDS - OF_KEY),
     "disabling the user": (with_command("user", "disable", "maker", tells=COUNTED), KINDS - OF_USER),
     "removing the user": (with_command("user", "remove", "maker", tells=(*COUNTED, "elsewhere", "hook", "COLD", "peer")), KINDS - OF_USER),
-    "a fork": (fork, {"key", "session", "role", "tier"}),
+    "a fork": (fork, {"key", "session", "role", "acl", "tier"}),
     "a restore into a new deployment": (restore_into_new, RESTORED),
     "a restore into a used deployment": (restore_into_used, {"tier"}),
     "a restore of removed buckets": (restore_removed_buckets, KINDS - OF_BUCKETS - {"site"} | {"accessLog"}),
-    "a salvage": (salvage, RESTORED - {"role"}),
-    "another site": (lambda scene: scene.peer, KINDS - {"session", "batchJob", "replication", "notification", "tier"}),
+    "a salvage": (salvage, RESTORED),
+    "another site": (lambda scene: scene.peer, KINDS - {"session", "batchJob", "replication", "tier"}),
 }
 
 

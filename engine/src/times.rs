@@ -235,6 +235,9 @@ pub(crate) const ROUND_TRIP_REPORTED_MIN: Duration = Duration::from_millis(2);
 pub(crate) const NODE_FOUND_AFTER_MAX: Duration = Duration::from_secs(10);
 /// How long a node waits for its master keys when it reads them again. `bucketsctl` waits 30 s for a reply.
 pub(crate) const KEY_RELOAD_MAX: Duration = Duration::from_secs(20);
+/// A gateway no longer counts as connected after this time without a request. The time is shorter than
+/// [`NODE_FOUND_AFTER_MAX`], so that a command outwaits a gateway that has just stopped.
+pub(crate) const GATEWAY_GONE_AFTER: Duration = Duration::from_secs(5);
 /// How often a node reads its master keys again while they do not decrypt the deployment key.
 pub(crate) const KEY_RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a replacement of the secret leaves the nodes to open new connections, before it closes the

@@ -151,6 +151,19 @@ pub enum SecretState {
     BeingReplaced,
 }
 
+/// Which key encrypts the stored secrets, such as the secret keys of users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SealState {
+    /// The deployment's secret or id does, and the deployment key would not protect them better.
+    UnderSecret,
+    /// The deployment's secret or id does, although the disks reveal it and do not reveal the master key.
+    Due,
+    /// The deployment key does, but some secrets may still be encrypted with a former key.
+    Unfinished,
+    /// The current deployment key does.
+    UnderKey,
+}
+
 /// The result of replacing the deployment's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplacedKey {

@@ -32,7 +32,7 @@ pub use bucket::{
 pub use bucket_features::{BucketFeatures, FeatureChange};
 pub use checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 pub use encryption::{
-    CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, ReplacedKey, SecretState,
+    CustomerKey, DeploymentKeyStatus, Encryption, EncryptionScheme, ReplacedKey, SealState, SecretState,
 };
 pub use epoch::Epoch;
 pub use error::ObjectError;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 const MASTER_KEY_LABEL: &[u8] = b"buckets: master key of bodies";
 
 pub(crate) struct Keys {
-    /// Encrypts and decrypts the secret keys of users.
+    /// The keys that encrypt and decrypt the secret keys of users.
     pub(crate) secrets: Secrets,
     /// The cluster file, if this node may write a new secret into it.
     pub(crate) secret_file: Option<Arc<dyn SecretFile>>,

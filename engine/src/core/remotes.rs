@@ -258,7 +258,7 @@ impl Remote {
         if !record.is_tier {
             return None;
         }
-        let keys = core.keys.secrets.decrypt(&record.secret_name(), &record.sealed_keys)?;
+        let keys = core.decrypt_secret(&record.secret_name(), &record.sealed_keys)?;
         let access = RemoteAccess { address: record.address.clone(), keys };
         core.remotes.client.as_ref()?.unfreed_space(record.id, access, tier_folder(core.map.deployment))
     }
@@ -374,7 +374,7 @@ impl Remote {
         let is_trial = self.keeps_failing() && !is_streamed && !state.is_being_tried.replace(true);
         let reply = match (
             &core.remotes.client,
-            core.keys.secrets.decrypt(&record.secret_name(), &record.sealed_keys),
+            core.decrypt_secret(&record.secret_name(), &record.sealed_keys),
         ) {
             (Some(client), Some(keys)) => {
                 let access = RemoteAccess { address: record.address.clone(), keys };
@@ -389,9 +389,9 @@ impl Remote {
                 reply.await.unwrap_or_else(|| Err(ObjectError::Unavailable("it does not answer".into())))
             }
             (None, _) => Err(ObjectError::Unavailable("this node cannot reach remote stores".into())),
-            (_, None) => Err(ObjectError::Unavailable(
-                "its keys were encrypted with another secret of the deployment; set them again".into(),
-            )),
+            (_, None) => core.check_seal().and(Err(ObjectError::Unavailable(
+                "its keys were encrypted with another secret of the deployment, or with a lost master key; set them again".into(),
+            ))),
         };
         state.is_being_tried.set(state.is_being_tried.get() && !is_trial);
         count(&core.counters.remote_requests, 1);

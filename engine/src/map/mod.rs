@@ -12,6 +12,7 @@ mod acceptance;
 mod chunk_disks;
 mod disk;
 mod empty_disks;
+mod gateways;
 mod groups;
 mod node;
 mod old_level;
@@ -35,6 +36,7 @@ pub(crate) use chunk_disks::{FormerCode, NewPlacement, spares_clients};
 pub(crate) use disk::DiskOpening;
 pub use disk::{DiskState, MappedDisk};
 pub use empty_disks::EMPTY_DISK_REASON;
+pub use gateways::{GatewayReport, KeyProof};
 pub(crate) use groups::KeyRange;
 pub(crate) use node::LinkVerdict;
 pub use node::{MappedNode, NodeState};
@@ -100,6 +102,7 @@ pub struct NodeMap {
     has_new_uses: AtomicBool,
     /// This node, if it has no disks.
     gateway: MappedNode,
+    pub(crate) gateways: gateways::Gateways,
     disks: boxcar::Vec<MappedDisk>,
     by_uuid: ArcSwap<BTreeMap<DiskUuid, DiskIndex>>,
     partitions: boxcar::Vec<MappedPartition>,
@@ -155,6 +158,7 @@ impl NodeMap {
             by_id: ArcSwap::default(),
             has_new_uses: AtomicBool::new(false),
             gateway: MappedNode::new(node_id(assembly.deployment, &own_name), own_name.clone()),
+            gateways: Default::default(),
             disks: boxcar::Vec::new(),
             by_uuid: ArcSwap::default(),
             partitions: topology.partitions.iter().map(MappedPartition::new).collect(),

@@ -161,6 +161,7 @@ fn goes_directly(request: &Request) -> bool {
             | Request::ReloadMasterKeys
             | Request::GetTransferKey { .. }
             | Request::ChangeSecret { .. }
+            | Request::ProveKey { .. }
     )
 }
 

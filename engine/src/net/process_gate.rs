@@ -42,6 +42,7 @@ impl Gate for ProcessGate {
     fn judge(&self, process: PeerProcess) -> LocalBoxFuture<'_, (Verdict, Permit)> {
         Box::pin(async move {
             let Some(node) = self.map.index_of_node(process.node) else {
+                self.map.gateways.note_connection(process.node, process.ip, self.env.now());
                 return (Verdict::NoMember, Permit::default());
             };
             self.judge_member(node, process).await

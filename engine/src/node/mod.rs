@@ -354,6 +354,7 @@ async fn open_disks(core: &Rc<Core>, options: &NodeOptions, opening: Opening) {
 fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDisks) {
     core.rest_with_disks();
     crate::root::key_reload::follow_master_keys(core);
+    crate::root::key_proofs::send_from_gateway(core);
     partition::collect_garbage(core);
     partition::notice_stops(core);
     retain_reads::retain_open_reads(core);

@@ -89,6 +89,13 @@ impl Service for ServeNodes {
         if matches!(request, Request::Heartbeat) {
             links::note_heartbeat(&core, from.node);
         }
+        match &request {
+            Request::Heartbeat if core.map.node_with_id(from.node).is_none() => {
+                core.map.gateways.note_heartbeat(from.node, core.env.now());
+            }
+            Request::ProveKey { proof } => core.map.gateways.note_proof(from.node, proof, core.env.now()),
+            _ => {}
+        }
         let disk_credits = self.credits.as_ref().zip(request.disk_of_chunks());
         let credit = disk_credits.map(|(credits, disk)| credits.take(from, disk, bytes));
         if matches!(credit, Some(None)) {

@@ -123,6 +123,8 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         ChangeSecret { step, revision, sealed } => {
             Ok(Box::pin(core.receive_secret(step, revision, &sealed)).await.map(|()| true)?)
         },
+        // The server for other nodes has stored the proof, because only that server knows the sender.
+        ProveKey { .. } => Ok(()),
         GetFigures { query } => {
             let collect = core.hooks.figures.borrow().clone();
             match collect {

@@ -37,6 +37,7 @@ mod remotes;
 mod rename;
 mod restore_expiry;
 mod root_records;
+pub mod sealer;
 mod set_aside_events;
 pub mod sites;
 mod snapshots;

@@ -154,11 +154,18 @@ impl Store {
         .await
     }
 
-    /// Checks that the remote store works with the credentials `keys`, and returns `record` with those
-    /// credentials encrypted in it.
-    async fn checked(&self, mut record: RemoteRecord, keys: &str) -> Result<RemoteRecord, ObjectError> {
+    /// Checks that the remote store works with the credentials `keys`, and then stores `record`, with those
+    /// credentials encrypted in it, in place of `present`.
+    async fn store_checked(
+        &self,
+        present: Option<&RemoteRecord>,
+        mut record: RemoteRecord,
+        keys: &str,
+    ) -> Result<(), ObjectError> {
         let core = &self.core;
-        record.sealed_keys = self.encrypt_secret(&record.secret_name(), keys).to_vec();
+        let sealer = self.sealer().await;
+        sealer.check()?;
+        record.sealed_keys = sealer.encrypt(&record.secret_name(), keys).to_vec();
         let remote = core.new_remote(record.clone());
         let check = async {
             remote.probe(core).await?;
@@ -192,7 +199,15 @@ impl Store {
             Ok(())
         };
         match check.await {
-            Ok(()) => Ok(record),
+            Ok(()) => {
+                if present.is_none() {
+                    record.added_unix_ms = core.wall_unix_ms();
+                }
+                let name = record.record_name();
+                let next = Some(record.encode());
+                let present = present.map(RemoteRecord::encode);
+                sealer.commit(vec![IdentityChange { name, present, next, needs_no_buckets_of: None }]).await
+            }
             Err(ObjectError::Unavailable(why)) => conflict(why),
             Err(error) => conflict(format!("{remote}: {error}")),
         }
@@ -228,9 +243,7 @@ impl Store {
             address,
             sealed_keys: Vec::new(),
         };
-        let record =
-            RemoteRecord { added_unix_ms: core.wall_unix_ms(), ..self.checked(record, &keys).await? };
-        self.change_record(record.record_name(), Some(None), Some(record.encode())).await.map(|()| id)
+        self.store_checked(None, record, &keys).await.map(|()| id)
     }
 
     /// Adds a tier, whose name is a storage class.
@@ -270,7 +283,7 @@ impl Store {
     pub async fn change_keys(&self, id: RemoteId, keys: &str) -> Result<(), ObjectError> {
         self.core.refresh_root().await?;
         let present = self.core.remote(id).await?.record;
-        self.replace_record(&present, Some(self.checked(RemoteRecord::clone(&present), keys).await?)).await
+        self.store_checked(Some(&present), RemoteRecord::clone(&present), keys).await
     }
 
     /// Replaces the address and the credentials of a remote store. The caller makes sure that the new address
@@ -279,7 +292,7 @@ impl Store {
         self.core.refresh_root().await?;
         let present = self.core.remote(id).await?.record;
         let next = RemoteRecord { address: access.address, ..RemoteRecord::clone(&present) };
-        self.replace_record(&present, Some(self.checked(next, &access.keys).await?)).await
+        self.store_checked(Some(&present), next, &access.keys).await
     }
 
     /// If `is_draining` is true, starts moving all bodies of a tier back to the disks. If it is false, lets
@@ -550,11 +563,13 @@ impl Store {
         statuses
     }
 
-    /// Re-encrypts the credentials of all remote stores with the deployment's current secret.
+    /// Re-encrypts the credentials of all remote stores with the current key.
     pub async fn renew_remote_keys(&self) -> Result<(), ObjectError> {
         self.core.refresh_root().await?;
+        let sealer = self.sealer().await;
+        sealer.check()?;
         for Remote { record, .. } in self.core.known_remotes().stores.values() {
-            if let Some(sealed) = self.renew_secret(&record.secret_name(), &record.sealed_keys) {
+            if let Some(sealed) = sealer.renew(&record.secret_name(), &record.sealed_keys) {
                 self.replace_record(
                     record,
                     Some(RemoteRecord { sealed_keys: sealed.to_vec(), ..RemoteRecord::clone(record) }),

@@ -109,23 +109,6 @@ impl Store {
         }
     }
 
-    /// Encrypts a secret so that it can be stored in an identity record. Decryption requires the same `name`.
-    pub fn encrypt_secret(&self, name: &str, secret: &str) -> Bytes {
-        self.core.keys.secrets.encrypt(name, secret, self.core.env.random_id())
-    }
-
-    /// Decrypts a secret. Returns `None` if it was encrypted for another name, or with a deployment secret
-    /// that this node does not have.
-    pub fn decrypt_secret(&self, name: &str, sealed: &[u8]) -> Option<String> {
-        self.core.keys.secrets.decrypt(name, sealed)
-    }
-
-    /// Re-encrypts a stored secret with the deployment's current secret. Returns `None` if it already uses
-    /// the current secret, or cannot be decrypted.
-    pub fn renew_secret(&self, name: &str, sealed: &[u8]) -> Option<Bytes> {
-        self.core.keys.secrets.renew(name, sealed, self.core.env.random_id())
-    }
-
     /// Fails with `Conflict` unless all nodes use the same deployment secret.
     pub async fn check_same_secret(&self) -> Result<(), ObjectError> {
         let own = self.core.keys.secrets.fingerprint();
@@ -152,7 +135,7 @@ impl Store {
     }
 
     /// Removes the former secret from the cluster files of all nodes. The caller must first have re-encrypted
-    /// all stored secrets with [`Store::renew_secret`].
+    /// all stored secrets with [`super::sealer::Sealer::renew`].
     pub async fn drop_former_secret(&self, switched: SwitchedSecret) -> Result<(), ObjectError> {
         self.core.drop_former_secret(switched).await
     }
@@ -205,7 +188,8 @@ impl Store {
         self.core.check_stored_key_for_upgrade()
     }
 
-    /// Returns whether the deployment has a deployment key, or a setting that needs one. Sends no requests.
+    /// Returns whether the deployment may have encrypted objects with a deployment key, or has a setting that
+    /// needs one. Sends no requests.
     pub fn uses_encryption(&self) -> bool {
         self.core.uses_encryption()
     }

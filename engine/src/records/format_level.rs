@@ -7,7 +7,7 @@
 use crate::api::ObjectError;
 use buckets_ring::topology::{LEVEL_NEWEST, TopologyJson};
 
-/// A feature whose data cannot be read by the last release. docs/formats.md lists what each
+/// A feature whose data cannot be read by an earlier release. docs/formats.md lists what each
 /// level adds.
 pub(crate) struct Feature {
     level: u16,
@@ -30,6 +30,9 @@ pub(crate) const LEVEL_OF_KEY_RELOAD: u16 = 12;
 
 /// The format level from which a partition is told that a completion has checksums but no SSE-C key.
 pub(crate) const LEVEL_OF_KEYLESS_COMPLETIONS: u16 = 12;
+
+/// The format level from which the deployment key can encrypt the stored secrets.
+pub(crate) const LEVEL_OF_KEYED_SEAL: u16 = 13;
 
 /// The feature of setting notifications aside: their rows, and the request that resends or discards them.
 pub(crate) const SET_ASIDE_EVENTS: Feature = Feature::since(12, "setting events aside");

@@ -241,7 +241,11 @@ impl Core {
     ) -> Result<Option<DeploymentKey>, ObjectError> {
         match scheme {
             EncryptionScheme::Customer { .. } => Ok(None),
-            EncryptionScheme::S3 | EncryptionScheme::Kms { .. } => self.deployment_key().await.map(Some),
+            EncryptionScheme::S3 | EncryptionScheme::Kms { .. } => {
+                let key = self.deployment_key().await?;
+                self.use_key_for_objects().await?;
+                Ok(Some(key))
+            }
         }
     }
 

@@ -10,8 +10,10 @@ pub(crate) mod bucket_changes;
 mod change;
 pub(crate) mod deployment_key;
 mod invariants;
+pub(crate) mod key_proofs;
 pub(crate) mod key_reload;
 mod key_replacement;
+pub(crate) mod seal;
 pub(crate) mod secret_replacement;
 pub(crate) mod snapshot_promises;
 mod snapshot_schedule;
@@ -86,6 +88,15 @@ pub(crate) async fn raise_old_level(core: &Rc<Core>) -> Result<(), Refusal> {
 async fn commit(core: &Rc<Core>, op: RootOp) -> Answer {
     let space = Box::pin(SpaceCheck::prepare(core, &op)).await?;
     let _one_at_a_time = core.root.operation_lock.lock().await;
+    let state = newest(core, &core.lead(GroupId::ROOT)?).await?;
+    if let Some(first) = core.first_seal(&state) {
+        Box::pin(commit_locked(core, RootOp::ChangeIdentities(vec![first]), None)).await?;
+    }
+    commit_locked(core, op, space).await
+}
+
+/// The part of [`commit`] for which the caller holds the operation lock.
+async fn commit_locked(core: &Rc<Core>, op: RootOp, space: Option<SpaceCheck>) -> Answer {
     let lead = core.lead(GroupId::ROOT)?;
     let state = newest(core, &lead).await?;
     let op = match op {

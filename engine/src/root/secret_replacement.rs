@@ -12,11 +12,11 @@
 //! - A node drops the former secret only if that secret no longer decrypts the deployment key. The front end
 //!   re-encrypts all other stored secrets between [`Core::switch_secret`] and [`Core::drop_former_secret`].
 
-use crate::api::{IdentityChange, ObjectError, SecretState};
+use crate::api::{ObjectError, SecretState};
 use crate::body::secrets::fingerprint;
 use crate::core::Core;
 use crate::map::NodeIndex;
-use crate::net::message::{Refusal, request, root_op};
+use crate::net::message::{Refusal, request};
 use crate::net::peers::SecretFile;
 use crate::records::format_level::REPLACED_SECRET;
 use crate::times;
@@ -167,22 +167,10 @@ impl Core {
         next: Option<Record>,
     ) -> Result<(), ObjectError> {
         let encode = |record: Option<Record>| Some(Bytes::from(serde_json::to_vec(&record?).ok()?));
-        let change = IdentityChange {
-            name: RECORD.to_owned(),
-            present: encode(present),
-            next: encode(next),
-            needs_no_buckets_of: None,
-        };
-        let answer = self.ask_root(root_op::ChangeIdentities(vec![change])).await;
-        // Success is judged by the stored record, because a resent request conflicts with its first attempt.
-        self.refresh_root().await?;
-        match answer {
-            _ if self.secret_record()? == next => Ok(()),
-            Ok(_) | Err(Refusal::Object(ObjectError::OperationAborted)) => {
-                Err(conflict("another command is replacing the secret"))
-            }
-            Err(refusal) => Err(refusal.into()),
+        if self.swap_record(RECORD, encode(present), encode(next)).await? {
+            return Ok(());
         }
+        Err(conflict("another command is replacing the secret"))
     }
 
     /// Takes the step of `record` on every node, one node at a time.

@@ -53,12 +53,12 @@ impl Core {
         Err(ObjectError::NoMasterKey)
     }
 
-    /// Whether the deployment has a deployment key, or a setting that needs one.
+    /// Whether the deployment may have encrypted objects with a deployment key, or has a setting that needs one.
     pub(crate) fn uses_encryption(&self) -> bool {
         let state = self.root.state.load();
         let mut defaults =
             state.buckets.values().filter_map(|bucket| bucket.info.settings.encryption.as_ref());
-        state.sealed_key.is_some()
+        self.has_key_for_objects()
             || self.options.always_encrypts
             || state.identities.contains_key(DEFAULT_ENCRYPTION_RECORD)
             || defaults.any(|default| !self.is_key_of_service(default.kms_key_id.as_deref()))

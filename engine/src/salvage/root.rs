@@ -10,7 +10,7 @@ use super::listed::{Listed, is_of_clients, total_bytes};
 use crate::api::{
     AccountId, BucketDocument, BucketInfo, BucketLock, BucketSettings, DocumentId, ObjectLock, Versioning,
 };
-use crate::body::secrets::Secrets;
+use crate::body::secrets::{Seal, Secrets};
 use crate::records::root_copy::documents_of;
 use crate::records::root_state::records::decode_bucket;
 use crate::records::rows::{self, RowKind};
@@ -36,7 +36,7 @@ pub struct SalvagedRoot {
     /// The identity records, by name.
     pub identities: BTreeMap<String, SalvagedRecord>,
     identity_gaps: Vec<Gap>,
-    secrets: Vec<Secrets>,
+    seals: Vec<Seal>,
 }
 
 /// A record of the root group.
@@ -71,6 +71,8 @@ impl SalvagedRoot {
     pub(super) async fn read(folders: &Folders, request: &Request) -> SalvagedRoot {
         let deployment = folders.disks[0].deployment();
         let shared = request.secrets.iter().map(|secrets| Some(secrets.clone().into()));
+        let seal =
+            |secrets| Secrets::new(secrets, deployment).under_secret().with_deployment_keys(&folders.keys);
         let (identities, identity_gaps) = read_records(folders, RowKind::RootIdentity).await;
         SalvagedRoot {
             deployment: deployment.to_string(),
@@ -80,14 +82,14 @@ impl SalvagedRoot {
             has_all_buckets: folders.has_all_buckets,
             identities,
             identity_gaps,
-            secrets: shared.chain([None]).map(|secrets| Secrets::new(secrets, deployment)).collect(),
+            seals: shared.chain([None]).map(seal).collect(),
         }
     }
 
     /// Decrypts a secret in an identity record. Returns `None` if decryption fails, for example because the
-    /// cluster file with the deployment's secret was not supplied.
+    /// master key, or the cluster file with the deployment's secret, was not supplied.
     pub fn decrypt_secret(&self, name: &str, sealed: &[u8]) -> Option<String> {
-        self.secrets.iter().find_map(|secrets| secrets.decrypt(name, sealed))
+        Some(self.seals.iter().find_map(|seal| seal.open(name, sealed))?.text)
     }
 
     /// Returns whether `identities` contains all records whose names begin with `prefix`. With

@@ -1,6 +1,6 @@
 //! The report of a node for status pages and metrics: counters, sizes of disks, links to other nodes.
 
-use crate::map::{DiskIndex, NodeIndex};
+use crate::map::{DiskIndex, GatewayReport, KeyProof, NodeIndex};
 use crate::stats::activity::Activity;
 use crate::stats::counters::{CoreCounters, RefusedConnections};
 use crate::stats::replication::ReplicationReport;
@@ -93,6 +93,9 @@ pub struct NodeReport {
     pub master_keys: BTreeSet<u64>,
     /// The fingerprint of the deployment secret that the node uses. `None` if the node has no secret.
     pub secret: Option<u64>,
+    /// What the node knows about the key for stored secrets. `None` for a node of an older version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub seal: Option<SealReport>,
     /// Why the node's key service fails to provide keys. `None` if the service works or the node has no key
     /// service.
     pub key_service_failure: Option<String>,
@@ -106,6 +109,18 @@ pub struct NodeReport {
     /// The node's replication statistics. `None` in the report of a single core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationReport>,
+}
+
+/// What a node contributes to the decision whether the deployment key may encrypt the stored secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct SealReport {
+    /// Whether the node is in [`crate::api::SealState::Due`].
+    pub is_due: bool,
+    /// The keys of the node itself.
+    pub proof: KeyProof,
+    /// The gateways that are connected to the node.
+    pub gateways: Vec<GatewayReport>,
 }
 
 /// The I/O back end that a node uses, and the restrictions that its machine imposes.
@@ -428,6 +443,7 @@ impl NodeReport {
             cpu_us,
             master_keys,
             secret,
+            seal,
             key_service_failure,
             activity,
             version,
@@ -439,6 +455,7 @@ impl NodeReport {
         }
         self.machine = self.machine.take().or(machine);
         self.secret = self.secret.or(secret);
+        self.seal = self.seal.take().or(seal);
         self.key_service_failure = self.key_service_failure.take().or(key_service_failure);
         // Each core reports the CPU time of the whole process, so the values must not be summed.
         self.cpu_us = self.cpu_us.max(cpu_us);

@@ -64,6 +64,7 @@ impl Core {
         report.master_keys =
             self.keys.master.get().map_or_else(|_| BTreeSet::new(), |keys| keys.fingerprints());
         report.secret = self.keys.secrets.fingerprint();
+        report.seal = (self.number == 0).then(|| self.seal_report());
         report.key_service_failure = self.keys.service.as_ref().and_then(|service| service.failure());
         for voter in statuses.into_iter().flat_map(|status| status.voters) {
             let Some(disk) = map.disk_of(voter.disk) else { continue };

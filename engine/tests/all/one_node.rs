@@ -1399,10 +1399,11 @@ fn secret_keys_of_users_are_stored_encrypted() {
     const SECRET_KEY: &str = "nobody-finds-this-on-a-disk";
     let (_simulation, node) = model::new_node(1, layout());
     let added = start(&node).run(0, async |store| {
-        let next = Some(store.encrypt_secret("alice", SECRET_KEY));
+        let sealer = store.sealer().await;
+        let next = Some(sealer.encrypt("alice", SECRET_KEY));
         let needs_no_buckets_of = None;
         let change = IdentityChange { name: "alice".into(), present: None, next, needs_no_buckets_of };
-        store.change_identities(vec![change]).await
+        sealer.commit(vec![change]).await
     });
     added.unwrap();
     node.crash();

@@ -82,6 +82,8 @@
 //! GET    master-keys/stored                    -> 204; 501 if encryption is refused because the master key is in a data folder
 //! DELETE master-keys/stored                    -> ReplacedDeploymentKey: retires that key; 409 if it is impossible now
 //! POST   deployment-key/replace                -> ReplacedDeploymentKey; 409 if it is impossible now
+//! GET    secrets/stored                        -> StoredSecrets
+//! GET    secrets/renew                         -> true if the secrets have yet to move to the deployment key; 409 if they cannot
 //! POST   secrets/renew                         -> RenewedSecrets
 //! GET    secrets/replace                       -> true if the secret is derived from a password, or is partly replaced
 //! POST   secrets/replace                       -> RenewedSecrets: replaces the secret on all nodes; 409 if that is impossible now
@@ -169,7 +171,7 @@ pub use disks::{DiskCondition, DiskInfo, FullnessInfo, HealthInfo, LatencyInfo};
 pub use encryption_keys::{
     DeploymentKeyInfo, FORMER_MASTER_KEYS_PATH, RENEW_SECRETS_PATH, REPLACE_DEPLOYMENT_KEY_PATH,
     REPLACE_SECRET_PATH, RenewedSecrets, ReplacedDeploymentKey, SET_ASIDE_DEPLOYMENT_KEY_PATH,
-    STORED_MASTER_KEYS_PATH,
+    STORED_MASTER_KEYS_PATH, STORED_SECRETS_PATH, StoredSecret, StoredSecrets,
 };
 pub use error::AdminError;
 pub use event_targets::{EVENT_TARGETS_PATH, EventTarget};

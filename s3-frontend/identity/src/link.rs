@@ -168,7 +168,7 @@ pub struct LinkSecrets {
     /// The secret in the link's URL.
     pub secret: String,
     /// The token of the creator's session, or else the [`Caller::root_proof`](crate::Caller::root_proof) of the
-    /// creator's access key.
+    /// creator's access key, or a slow hash of that proof.
     pub proof: String,
 }
 

@@ -1,4 +1,4 @@
-//! Re-encrypts the stored secrets after the deployment's secret has changed.
+//! Re-encrypts the stored secrets after the key that encrypts them has changed.
 
 use crate::edit::Edit;
 use crate::error::IdentityError;

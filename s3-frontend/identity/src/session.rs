@@ -37,6 +37,10 @@ pub struct Session {
     /// ends if that secret key changes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub root_secret: Option<u64>,
+    /// From format level 13 on, a token carries this slow hash of `root_secret` instead of `root_secret`, so that
+    /// a token does not help to guess root's secret key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub root_proof: Option<String>,
     /// If another session has started this one, identifies the first session of that chain. This session ends
     /// when the first session [signs out](crate::sign_out).
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -135,6 +139,7 @@ impl Session {
             parent_key: None,
             parent_version: None,
             root_secret: None,
+            root_proof: None,
             origin: None,
             policies,
             inherited: Vec::new(),
@@ -283,6 +288,7 @@ mod tests {
             parent_key: Some("AKIA".into()),
             parent_version: Some(2),
             root_secret: Some(7),
+            root_proof: None,
             origin: None,
             policies: SessionPolicies::default(),
             inherited: Vec::new(),

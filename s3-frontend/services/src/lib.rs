@@ -20,6 +20,7 @@ mod notification_targets;
 mod remotes;
 mod replication;
 mod restored_settings;
+mod root_proofs;
 mod server;
 pub mod setting_list;
 mod sharing;
@@ -137,6 +138,10 @@ impl Services for AllServices {
 
     fn replication_status<'a>(&self, call: &'a Call<'_>) -> LocalBoxFuture<'a, S3Result<Response>> {
         Box::pin(minio::replication_status(call))
+    }
+
+    fn slow_hash(&self) -> buckets_s3_core::server::access::root_proofs::SlowHash {
+        root_proofs::slow_hash
     }
 
     fn birth_of_bucket(&self, shared: &Shared, bucket: &BucketInfo) -> Option<String> {

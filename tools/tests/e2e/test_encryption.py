@@ -224,9 +224,7 @@ def test_a_bucket_refuses_the_keys_of_clients(s3, bucket):
     s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [rule]})
     with refused(403, "AccessDenied"):
         s3.put_object(Bucket=bucket, Key="k", Body=b"x", **SSE_C)
-    set_rule(
-        ApplyServerSideEncryptionByDefault=default, BucketKeyEnabled=False, BlockedEncryptionTypes={"EncryptionType": ["NONE"]}
-    )
+    set_rule(ApplyServerSideEncryptionByDefault=default, BucketKeyEnabled=False, BlockedEncryptionTypes={"EncryptionType": ["NONE"]})
     s3.put_object(Bucket=bucket, Key="k", Body=b"x", **SSE_C)
     assert not any(name.startswith("Checksum") for name in s3.list_parts(**upload)["Parts"][0])
     # For this operation, boto3 does not encode the key.
@@ -403,10 +401,13 @@ def test_a_lost_master_key_is_named_and_set_aside_until_it_turns_up():
         assert server.metric("buckets_master_key_missing") == 1
         assert "--yes" in server.control("master-key", "set-aside").stderr
         with Wire(server, access_key=alice["accessKey"], secret_key=alice["secretKey"]) as wire:
-            assert wire.request("POST", "/buckets/admin/v1/deployment-key/set-aside").status == 403
+            assert wire.request("POST", "/buckets/admin/v1/deployment-key/set-aside").status == 503
         server.control("master-key", "set-aside", "--yes", check=True)
         assert server.metric("buckets_master_key_missing") == 0
         assert "a lost master key was set aside" in server.control("info").stdout
+        alice = json.loads(server.control("key", "secret", alice["accessKey"], "--json", check=True).stdout)
+        with Wire(server, access_key=alice["accessKey"], secret_key=alice["secretKey"]) as wire:
+            assert wire.request("POST", "/buckets/admin/v1/deployment-key/set-aside").status == 403
         s3 = server.client(alice["accessKey"], alice["secretKey"])
         s3.put_object(Bucket="bucket", Key="new", Body=b"new", **WAYS["AES256"])
         with refused(501, "NotImplemented"):

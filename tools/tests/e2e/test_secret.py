@@ -63,8 +63,8 @@ def test_the_secret_is_replaced_while_clients_write():
             deployment.nodes[2].terminate()
             deployment.nodes[2].start(60)
             renewed = json.loads(first.control("secret", "renew", "--json", check=True).stdout)
-            assert renewed == {"accessKeys": 2}
-            assert json.loads(first.control("secret", "renew", "--json", check=True).stdout) == {"accessKeys": 0}
+            assert renewed == {"accessKeys": 2, "isProtected": False}
+            assert json.loads(first.control("secret", "renew", "--json", check=True).stdout)["accessKeys"] == 0
             change_file(deployment, f'\nother_secret = "{former}"', "")
             first.control("master-key", "drop-former", "--yes", check=True)
         finally:

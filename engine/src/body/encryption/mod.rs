@@ -250,6 +250,17 @@ impl DeploymentKey {
         key.copy_from_slice(&random.concat());
         DeploymentKey(key)
     }
+
+    /// Derives a key for the purpose that `label` names.
+    pub(crate) fn derive(&self, label: &[u8]) -> Key {
+        derive(&self.0, label, b"")
+    }
+
+    /// Returns a number that distinguishes this key from other keys without revealing it.
+    pub(crate) fn fingerprint(&self) -> u64 {
+        let [a, b, c, d, e, f, g, h, ..] = self.derive(b"buckets: fingerprint");
+        u64::from_le_bytes([a, b, c, d, e, f, g, h])
+    }
 }
 
 /// Returns the identity to which a data key is bound: the version of an S3 key, and the KMS key and

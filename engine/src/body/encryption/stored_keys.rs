@@ -9,6 +9,8 @@ pub struct StoredKeys {
     pub files: Vec<MasterKeys>,
     /// Whether the folders contain the deployment's secret, from which master keys are derived.
     pub has_secret: bool,
+    /// Whether the deployment has no secret, so that its id, which is on every disk, takes the secret's place.
+    pub has_only_id: bool,
     /// Whether the operator has put one of the `files` there. Buckets never deletes such a file.
     pub has_file_of_operator: bool,
     /// Whether the operator accepts that these keys protect encrypted objects.
@@ -53,6 +55,11 @@ impl NodeMasterKeys {
     pub(crate) fn encrypts_with_stored(&self) -> bool {
         let (Some(stored), Ok(masters)) = (self.on_disks(), self.get()) else { return false };
         masters.keys.iter().any(|key| stored.keys.contains(key))
+    }
+
+    /// Whether this node has, or waits for, configured master keys, and encrypts with no stored key.
+    pub(crate) fn are_of_operator(&self) -> bool {
+        self.given.is_some() && !self.encrypts_with_stored()
     }
 
     /// Whether a stored key decrypts the current key of the key record `sealed`.

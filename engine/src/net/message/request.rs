@@ -286,6 +286,11 @@ requests! {
             /// The new secret, encrypted for the key of the last `GetTransferKey`.
             sealed: Bytes,
         } -> bool,
+        /// A gateway tells a node which keys it has. Sent only to a node that supports format level 13.
+        ProveKey {
+            /// A [`crate::map::KeyProof`] as JSON.
+            proof: Bytes,
+        } -> (),
     }
 }
 

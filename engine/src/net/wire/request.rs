@@ -66,6 +66,7 @@ wire! { enum Request "request" {
     68 => ReloadMasterKeys,
     70 => GetTransferKey { is_new },
     71 => ChangeSecret { step, revision, sealed },
+    72 => ProveKey { proof },
 } }
 
 wire! { enum SecretStep "step in replacing the secret" {

@@ -789,6 +789,7 @@ fn report() -> NodeReport {
         cpu_us: Some(7),
         master_keys: [3, u64::MAX].into(),
         secret: Some(5),
+        seal: Some(crate::stats::report::SealReport::default()),
         key_service_failure: Some("it is sealed".to_owned()),
         clock_error_ms: -3_600_000,
     }
@@ -1101,6 +1102,7 @@ fn requests_to_nodes() -> Vec<Request> {
     ];
     let steps = [SecretStep::Offer, SecretStep::Use, SecretStep::RefuseFormer, SecretStep::DropFormer];
     all.extend(steps.map(|step| Request::ChangeSecret { step, revision: 7, sealed: "sealed".into() }));
+    all.push(Request::ProveKey { proof: r#"{"master_keys":[3],"deployment_key":5}"#.into() });
     all
 }
 

@@ -49,6 +49,7 @@ pub fn examine(
     }
     let Some(bucket) = bucket_of(shared, link) else { return Ok(Err("its bucket is gone")) };
     let Some(secrets) = link.secrets(name, |name, sealed| shared.store.decrypt_secret(name, sealed)) else {
+        shared.store.check_seal()?;
         return Ok(Err("its secret cannot be decrypted"));
     };
     let token = link.is_of_session.then_some(secrets.proof.as_str());
@@ -61,7 +62,7 @@ pub fn examine(
         Err(_) => return Ok(Err("its access key or user is disabled or gone")),
     };
     let has_same_secret_key = creator.key_version() == link.key_version
-        && (link.is_of_session || creator.root_proof() == secrets.proof);
+        && (link.is_of_session || has_root_proof(shared, &creator, &secrets.proof));
     if !has_same_secret_key {
         return Ok(Err(if is_of_root_key {
             OTHER_ROOT_KEYS
@@ -74,6 +75,14 @@ pub fn examine(
     }
     let scope = LinkScope::new(name, hash_of(&secrets.secret), link, *bucket.id.as_bytes());
     Ok(Ok(creator.confined_to(link, scope)))
+}
+
+/// Whether the `proof` of a link fits its creator. The proof is empty unless the creator is root's key.
+fn has_root_proof(shared: &Shared, creator: &Caller, proof: &str) -> bool {
+    match creator.root_proof().parse() {
+        Ok(fingerprint) => shared.access.callers.root_proofs.matches(proof, fingerprint),
+        Err(_) => proof.is_empty(),
+    }
 }
 
 /// Returns the bucket for which `link` was created, or that bucket's copy at this site. A later bucket with the

@@ -236,7 +236,7 @@ impl Server {
     ) -> Server {
         let second = env.unix_millis() / 1000;
         let date = date::imf_fixdate(second);
-        let access = Access::new(&store, &options);
+        let access = Access::new(&store, &options, services.slow_hash());
         let shared = Rc::new(Shared {
             request_number: Cell::new(env.random_u64()),
             host_id: BASE64.encode(store.node_id()),

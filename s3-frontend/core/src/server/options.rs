@@ -37,8 +37,9 @@ pub struct RootKey {
 }
 
 impl RootKey {
-    /// Returns a hash that distinguishes secret keys without revealing them.
-    pub(crate) fn fingerprint(&self) -> u64 {
+    /// Returns a hash that distinguishes secret keys. The hash is quick to compute, so it helps to guess a
+    /// secret key: see [`super::access::root_proofs`].
+    pub fn fingerprint(&self) -> u64 {
         let hash = digest(&SHA256, self.secret_key.as_bytes());
         hash.as_ref().iter().take(8).fold(0, |bits, byte| bits << 8 | u64::from(*byte))
     }

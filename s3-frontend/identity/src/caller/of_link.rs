@@ -87,7 +87,8 @@ impl Caller {
     }
 
     /// Returns a text that changes with the secret key of the root key in the configuration, or an empty string
-    /// for other callers. The text helps to guess that secret key, so it must only be stored encrypted.
+    /// for other callers. The text helps to guess that secret key, so from format level 13 on, only a slow
+    /// hash of the text is stored.
     pub fn root_proof(&self) -> String {
         self.lineage.root_secret.map(|fingerprint| fingerprint.to_string()).unwrap_or_default()
     }

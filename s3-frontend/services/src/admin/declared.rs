@@ -15,6 +15,7 @@ use crate::declared_format::{Changes, Comparison, Form, Item, Request, SECRET_KE
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use buckets_engine::api::{IdentityChange, ObjectError};
+use buckets_engine::object::sealer::Sealer;
 use buckets_identity::{KeyChange, Records};
 use buckets_policy::PolicyKind;
 use buckets_s3_core::protocol::json::to_json;
@@ -138,12 +139,16 @@ impl HashKey {
     /// Returns the stored key, or `None` if nothing has been recorded yet.
     fn find(call: &Call<'_>) -> Result<Option<HashKey>, ObjectError> {
         let Some(sealed) = call.access.callers.records().get(KEY_RECORD).cloned() else { return Ok(None) };
+        if let Some(key) = call.store.decrypt_secret(KEY_RECORD, &sealed) {
+            return Ok(Some(HashKey::new(&key)));
+        }
+        call.store.check_seal()?;
+        if call.store.count_keys_set_aside() > 0 {
+            // The key was lost with the master key, so the declaration is recorded anew.
+            return Ok(None);
+        }
         let why = "the record of the declaration was stored with another secret of the cluster file";
-        let key = call
-            .store
-            .decrypt_secret(KEY_RECORD, &sealed)
-            .ok_or_else(|| ObjectError::Conflict(why.to_owned()))?;
-        Ok(Some(HashKey::new(&key)))
+        Err(ObjectError::Conflict(why.to_owned()))
     }
 
     /// Returns the stored key for a start that has taken the claim, which has created the key.
@@ -151,10 +156,13 @@ impl HashKey {
         HashKey::find(call)?.ok_or(ObjectError::OperationAborted)
     }
 
-    async fn create(call: &Call<'_>) -> Result<HashKey, ObjectError> {
+    /// Stores a new key in place of `lost`.
+    async fn create(call: &Call<'_>, lost: Option<Bytes>) -> Result<HashKey, ObjectError> {
         let key = URL_SAFE_NO_PAD.encode([call.env.random_id(), call.env.random_id()].concat());
-        let sealed = call.store.encrypt_secret(KEY_RECORD, &key);
-        call.store.change_identities(vec![replacement(KEY_RECORD.to_owned(), None, sealed)]).await?;
+        let sealer = call.store.sealer().await;
+        sealer
+            .commit(vec![replacement(KEY_RECORD.to_owned(), lost, sealer.encrypt(KEY_RECORD, &key))])
+            .await?;
         Ok(HashKey::new(&key))
     }
 
@@ -251,9 +259,10 @@ fn changes_of(history: Option<&History>, declared: &Forms) -> Option<Changes> {
 
 /// Fails with `OperationAborted` if another node changes the claim at the same time.
 async fn take_claim(call: &Call<'_>, claim: &str) -> Result<(), ObjectError> {
+    let stored = call.access.callers.records().get(KEY_RECORD).cloned();
     let key = match HashKey::find(call)? {
         Some(key) => key,
-        None => HashKey::create(call).await?,
+        None => HashKey::create(call, stored).await?,
     };
     let present = call.access.callers.records().get(CLAIM_RECORD).cloned();
     let next = key.claim_record(claim);
@@ -366,13 +375,11 @@ fn record_new_secret(
     Ok(Some(replacement(name, Some(present.clone()), to_json(&history).into())))
 }
 
-/// Encrypts the key of the hashes with the deployment's current secret.
-pub(super) async fn renew_key(call: &Call<'_>) -> Result<(), ObjectError> {
+/// Encrypts the key of the hashes with the current key for stored secrets.
+pub(super) async fn renew_key(call: &Call<'_>, sealer: &Sealer) -> Result<(), ObjectError> {
     let present = call.access.callers.records().get(KEY_RECORD).cloned();
-    match present.as_ref().and_then(|sealed| call.store.renew_secret(KEY_RECORD, sealed)) {
-        Some(next) => {
-            call.store.change_identities(vec![replacement(KEY_RECORD.to_owned(), present, next)]).await
-        }
+    match present.as_ref().and_then(|sealed| sealer.renew(KEY_RECORD, sealed)) {
+        Some(next) => sealer.commit(vec![replacement(KEY_RECORD.to_owned(), present, next)]).await,
         None => Ok(()),
     }
 }

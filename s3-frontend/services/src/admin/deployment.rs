@@ -80,10 +80,21 @@ pub(super) async fn change_topology(
     {
         return Err(ObjectError::Conflict(format!("a tier has the storage class {class} already")).into());
     }
-    if matches!(change, TopologyChange::FinishUpgrade {}) && !is_dry_run {
+    let finishes_upgrade = matches!(change, TopologyChange::FinishUpgrade {}) && !is_dry_run;
+    if finishes_upgrade {
         people::prepare_upgrade(call).await?;
     }
     let moves = call.node_admin.change_topology(change, is_dry_run).await?;
+    if finishes_upgrade {
+        // The worker for links repeats this step, so a failure does not fail the upgrade.
+        let hardened = async {
+            call.store.refresh().await?;
+            crate::root_proofs::harden_stored(call).await
+        };
+        if let Err(error) = Box::pin(hardened).await {
+            tracing::warn!(%error, "the quick hashes of root's secret key will be replaced later");
+        }
+    }
     if !is_dry_run {
         tracing::info!(by = call.caller_name(), "sets and disks were changed");
     }

@@ -63,10 +63,11 @@ pub(super) async fn change_with_others<T>(
 ) -> Result<T, ChangeError> {
     let root = call.options.root_key.load().access_key.clone();
     let random = || call.env.random_u64();
-    let seal = |name: &str, secret: &str| call.store.encrypt_secret(name, secret);
     // Changes by the default account take priority, so that no tenant can keep the operator waiting.
     let turn = call.store.identity_turn(call.account() == AccountId::DEFAULT);
     for _ in 0..ATTEMPTS_MAX {
+        let sealer = call.store.sealer().await;
+        let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
         let records = call.access.callers.records();
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
         let (decided, others) = decide(&mut edit, &records)?;
@@ -83,7 +84,7 @@ pub(super) async fn change_with_others<T>(
             let needs_no_buckets_of = removed.and_then(AccountId::parse);
             IdentityChange { name, present, next, needs_no_buckets_of }
         });
-        match call.store.change_identities(changes.chain(others).chain([turn.clone()]).collect()).await {
+        match sealer.commit(changes.chain(others).chain([turn.clone()]).collect()).await {
             Ok(()) => {
                 for statement in ineffective {
                     tracing::warn!(

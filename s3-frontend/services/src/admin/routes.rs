@@ -173,6 +173,8 @@ fn route<'a>(
         (Post | Delete, api::DEFAULT_ENCRYPTION_PATH) => {
             empty(deployment::encrypt_by_default(call, method == Post))
         }
+        (Get, api::STORED_SECRETS_PATH) => json(super::stored_secrets::report(call)),
+        (Get, api::RENEW_SECRETS_PATH) => json(secrets::must_renew_secrets(call)),
         (Post, api::RENEW_SECRETS_PATH) => json(secrets::renew_secrets(call)),
         (Get, api::REPLACE_SECRET_PATH) => json(secrets::must_replace_secret(call)),
         (Post, api::REPLACE_SECRET_PATH) => json(secrets::replace_secret(call)),

@@ -1,21 +1,26 @@
 //! The part of the admin API that is about the secrets and master keys of the deployment.
 
-use super::{AdminResult, Refused, check_deployment, declared};
+use super::{AdminResult, Refused, check_deployment, declared, stored_secrets};
 use crate::admin::identity_change::{change, with_newest_records};
 use crate::notification_targets;
 use crate::replication::stored_targets::StoredTarget;
-use buckets_admin_api::{Concern, DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey, Severity};
-use buckets_engine::api::{DeploymentKeyStatus, IdentityRecords, ObjectError, ReplacedKey, SecretState};
-use buckets_identity::sites::{DENIAL_PREFIX, sealed_secret};
+use buckets_admin_api::{
+    Concern, DeploymentKeyInfo, RenewedSecrets, ReplacedDeploymentKey, Severity, StoredSecret,
+};
+use buckets_engine::api::{DeploymentKeyStatus, ObjectError, ReplacedKey, SealState, SecretState};
+use buckets_identity::sites::sealed_secret;
 use buckets_identity::{access_key_record, keys_to_renew, links_to_renew};
 use buckets_policy::Action;
 use buckets_s3_core::server::call::Call;
-use std::sync::Arc;
 
 /// The number of access keys that are re-encrypted in one change of identity records.
 const KEYS_PER_CHANGE: usize = 500;
 /// The number of links that are re-encrypted in one change. A link can contain a session token.
 const LINKS_PER_CHANGE: usize = 100;
+/// The number of secrets that an error message names.
+const NAMED_MAX: usize = 5;
+/// The format level from which the deployment key can encrypt the stored secrets.
+const LEVEL_OF_KEYED_SEAL: u16 = 13;
 /// The number of access keys that `bucketsctl info` tries to decrypt. Losing the deployment's secret affects
 /// all keys that existed at the time, so a sample is enough to detect the loss.
 const KEYS_TRIED_MAX: usize = 200;
@@ -39,13 +44,45 @@ pub(super) async fn check_stored_key(call: &Call<'_>) -> AdminResult<()> {
     Ok(call.store.check_stored_key()?)
 }
 
-/// Re-encrypts the stored secrets with the deployment's current secret. An outdated key for session tokens is
-/// replaced instead.
+/// Returns whether [`renew_secrets`] would move the stored secrets to the deployment key, once the format level
+/// allows that. Fails if the move is due, but impossible now.
+pub(super) async fn must_renew_secrets(call: &Call<'_>) -> AdminResult<bool> {
+    check_deployment(call, Action::ServerInfo)?;
+    if call.store.is_seal_switch_due().await? {
+        check_none_is_lost(call).await?;
+        return Ok(true);
+    }
+    Ok(call.store.seal_state() == SealState::Unfinished)
+}
+
+/// Re-encrypts the stored secrets with the deployment's current secret, or with the deployment key if that
+/// protects them better. An outdated key for session tokens is replaced instead.
 pub(super) async fn renew_secrets(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
     let call = &authorized(call).await?;
     call.store.check_same_secret().await?;
+    let switches = call.store.topology().level >= LEVEL_OF_KEYED_SEAL && must_renew_secrets(call).await?;
+    call.store.check_seal()?;
     call.store.add_master_keys().await?;
-    encrypt_again(call).await
+    encrypt_again(call, switches).await
+}
+
+/// Fails if a secret cannot be decrypted. Before the switch to the deployment key, the right cluster file would
+/// bring that secret back, and afterwards nothing would.
+async fn check_none_is_lost(call: &Call<'_>) -> Result<(), ObjectError> {
+    let lost = stored_secrets::lost(call).await;
+    if lost.is_empty() {
+        return Ok(());
+    }
+    Err(ObjectError::Conflict(format!(
+        "the stored secrets cannot be encrypted with the master key yet, because some cannot be decrypted ({}): put back the secret of \
+         the cluster file that they were stored with, or replace those that `bucketsctl access secrets` lists",
+        name_some(&lost)
+    )))
+}
+
+fn name_some(secrets: &[StoredSecret]) -> String {
+    let names = secrets.iter().take(NAMED_MAX).map(|secret| format!("{} {}", secret.kind, secret.name));
+    Vec::from_iter(names.chain((secrets.len() > NAMED_MAX).then(|| "and others".to_owned()))).join(", ")
 }
 
 /// Replaces the secret in the cluster files of all nodes. A replacement that was interrupted is finished first.
@@ -54,7 +91,12 @@ pub(super) async fn replace_secret(call: &Call<'_>) -> AdminResult<RenewedSecret
         let switched = authorized(call).await?.store.switch_secret().await?;
         let is_resumed = switched.is_resumed;
         // The records are fetched again, because the nodes have stored keys with the former secret until now.
-        let renewed = encrypt_again(&authorized(call).await?).await?;
+        let newest = &authorized(call).await?;
+        let renewed = encrypt_again(newest, false).await?;
+        if renewed.is_protected {
+            // The key for session tokens does not depend on the secret then, so it has not been replaced.
+            change(newest, |edit| edit.create_session_secret(true)).await?;
+        }
         call.store.drop_former_secret(switched).await?;
         if !is_resumed {
             tracing::info!(by = call.caller_name(), "the deployment's secret was replaced");
@@ -63,8 +105,13 @@ pub(super) async fn replace_secret(call: &Call<'_>) -> AdminResult<RenewedSecret
     }
 }
 
-async fn encrypt_again(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
-    let renew = |name: &str, sealed: &[u8]| call.store.renew_secret(name, sealed);
+/// Re-encrypts all stored secrets with the current key. If `switches` is true, that key becomes the deployment
+/// key.
+async fn encrypt_again(call: &Call<'_>, switches: bool) -> AdminResult<RenewedSecrets> {
+    let pass = call.store.begin_seal_pass(switches).await?;
+    let sealer = &call.store.sealer().await;
+    sealer.check()?;
+    let renew = |name: &str, sealed: &[u8]| sealer.renew(name, sealed);
     change(call, |edit| edit.renew_session_secret(|name, sealed| renew(name, sealed).is_none())).await?;
     let outdated = keys_to_renew(&call.access.callers.records(), &renew);
     for keys in outdated.chunks(KEYS_PER_CHANGE) {
@@ -74,12 +121,26 @@ async fn encrypt_again(call: &Call<'_>) -> AdminResult<RenewedSecrets> {
         change(call, |edit| links.iter().try_for_each(|name| edit.renew_link(name, &renew))).await?;
     }
     call.store.renew_remote_keys().await?;
-    declared::renew_key(call).await?;
-    StoredTarget::renew_all(call).await?;
-    notification_targets::stored::StoredTarget::renew_all(call).await?;
-    let renewed = RenewedSecrets { access_keys: outdated.len() };
+    declared::renew_key(call, sealer).await?;
+    StoredTarget::renew_all(call, sealer).await?;
+    notification_targets::stored::StoredTarget::renew_all(call, sealer).await?;
+    if let Some(pass) = pass {
+        let left = stored_secrets::outdated(call).await;
+        if !left.is_empty() {
+            let left = name_some(&left);
+            let why = format!("some secrets still use a former key ({left}): run `bucketsctl secret renew`");
+            return Err(ObjectError::Conflict(why).into());
+        }
+        call.store.finish_seal_pass(pass).await?;
+    }
+    let renewed = RenewedSecrets { access_keys: outdated.len(), is_protected: is_protected(call) };
     tracing::info!(by = call.caller_name(), keys = renewed.access_keys, "stored secrets were re-encrypted");
     Ok(renewed)
+}
+
+/// Whether the deployment key encrypts new secrets.
+fn is_protected(call: &Call<'_>) -> bool {
+    matches!(call.store.seal_state(), SealState::UnderKey | SealState::Unfinished)
 }
 
 /// Removes the copies of the deployment key that were encrypted with master keys that this node does not
@@ -100,7 +161,7 @@ pub(super) async fn replace_deployment_key(call: &Call<'_>) -> AdminResult<Repla
         number = replaced.key.number,
         "the deployment's key was replaced"
     );
-    Ok(describe(replaced))
+    follow_new_key(call, replaced).await
 }
 
 /// Replaces the deployment key with a key that the master keys in the data folders do not decrypt, and then
@@ -114,7 +175,7 @@ pub(super) async fn retire_stored_keys(call: &Call<'_>) -> AdminResult<ReplacedD
         "the stored master key was retired"
     );
     call.node_admin.remove_stored_keys().await?;
-    Ok(describe(replaced))
+    follow_new_key(call, replaced).await
 }
 
 /// Sets aside the deployment key, which cannot be decrypted after its master keys were lost, and continues
@@ -127,38 +188,27 @@ pub(super) async fn set_aside_deployment_key(call: &Call<'_>) -> AdminResult<Rep
         number = replaced.key.number,
         "the deployment's key was set aside for a new one"
     );
-    Ok(describe(replaced))
+    let replaced = follow_new_key(call, replaced).await?;
+    let lost_secrets = if replaced.protects_secrets { stored_secrets::lost(call).await } else { Vec::new() };
+    Ok(ReplacedDeploymentKey { lost_secrets, ..replaced })
 }
 
-fn describe(ReplacedKey { key, late_nodes }: ReplacedKey) -> ReplacedDeploymentKey {
-    let DeploymentKeyStatus { number, replaced_unix_ms, master_keys } = key;
-    ReplacedDeploymentKey { key: DeploymentKeyInfo { number, replaced_unix_ms, master_keys }, late_nodes }
-}
-
-/// Marks a request that returns secrets, so that the audit log records it even if the log records only
-/// changes, and even if the request is refused.
-pub(super) fn audit_export(call: &Call<'_>) {
-    call.notes.only_reads.set(Some(false));
-    call.note_details(|| serde_json::json!({ "exportSecrets": {} }));
-}
-
-/// Returns the newest identity records for an export. Fails if this node's root state is incomplete, or if
-/// this site has refused another site's change of an identity.
-pub(super) async fn records_to_export(call: &Call<'_>) -> Result<Arc<IdentityRecords>, ObjectError> {
-    // Look up a bucket that cannot exist. The miss makes this node refresh its root state, and the result is
-    // `NoSuchBucket` only if that state is complete.
-    match call.store.bucket("").await {
-        Ok(_) | Err(ObjectError::NoSuchBucket) => {}
-        Err(error) => return Err(error),
+/// Re-encrypts the stored secrets if the replaced deployment key has encrypted them.
+async fn follow_new_key(call: &Call<'_>, replaced: ReplacedKey) -> AdminResult<ReplacedDeploymentKey> {
+    let protects_secrets = is_protected(call);
+    if protects_secrets {
+        encrypt_again(call, false).await.map_err(|mut refused| {
+            refused.error.message = format!(
+                "the deployment has a new key, but `bucketsctl secret renew` still has to re-encrypt the stored secrets: {}",
+                refused.error.message
+            );
+            refused
+        })?;
     }
-    let records = call.access.callers.records();
-    let first = records.range(DENIAL_PREFIX.to_owned()..).next();
-    if let Some(name) = first.and_then(|(name, _)| name.strip_prefix(DENIAL_PREFIX)) {
-        return Err(ObjectError::Conflict(format!(
-            "this site has refused a change of {name}, so the export would contain outdated permissions; see `bucketsctl site status`"
-        )));
-    }
-    Ok(records)
+    let ReplacedKey { key: DeploymentKeyStatus { number, replaced_unix_ms, master_keys }, late_nodes } =
+        replaced;
+    let key = DeploymentKeyInfo { number, replaced_unix_ms, master_keys };
+    Ok(ReplacedDeploymentKey { key, late_nodes, protects_secrets, lost_secrets: Vec::new() })
 }
 
 /// Returns a concern if the deployment's secret has to be replaced.
@@ -176,20 +226,50 @@ pub(super) fn concern_of_secret(call: &Call<'_>) -> Option<Concern> {
             "bucketsctl upgrade finish",
         ),
     };
-    Some(Concern {
-        severity: Severity::Warning,
+    Some(concern(Severity::Warning, title, detail, Some(command)))
+}
+
+/// Returns a concern if the master key does not protect the stored secrets although it could, or if this node
+/// waits for that key. The node's own report names a master key that is missing for another reason.
+pub(super) fn concern_of_seal(call: &Call<'_>) -> Option<Concern> {
+    let store = &call.store;
+    if store.check_seal().is_err() {
+        let title = "this node waits for the master key of the stored secrets";
+        let detail = "until the command for the master keys succeeds, only root's keys and unsigned requests work here, and other requests \
+                      get status 503; the node's log says why the command fails";
+        return (!store.lacks_key_of_secrets()).then(|| concern(Severity::Critical, title, detail, None));
+    }
+    let (title, detail) = match store.seal_state() {
+        SealState::UnderSecret | SealState::UnderKey => return None,
+        SealState::Due if store.topology().level < LEVEL_OF_KEYED_SEAL => return None,
+        SealState::Due => (
+            "the disks reveal the secret keys of users",
+            "the master key can protect them, once all nodes and gateways have that key; all sessions end then",
+        ),
+        SealState::Unfinished => (
+            "the re-encryption of the stored secrets is not finished",
+            "all secrets work, but a former key still decrypts some of them",
+        ),
+    };
+    Some(concern(Severity::Warning, title, detail, Some("bucketsctl secret renew")))
+}
+
+fn concern(severity: Severity, title: &str, detail: &str, command: Option<&str>) -> Concern {
+    Concern {
+        severity,
         title: title.to_owned(),
         detail: detail.to_owned(),
-        command: Some(command.to_owned()),
+        command: command.map(str::to_owned),
         node: None,
         disk: None,
         is_job: false,
-    })
+    }
 }
 
 /// Returns a concern if some access keys were encrypted with a different secret of the deployment. The keys
 /// are not named, because a caller who may see `bucketsctl info` is not necessarily allowed to see them.
 pub(super) fn concern_of_access_keys(call: &Call<'_>) -> Option<Concern> {
+    call.store.check_seal().ok()?;
     let records = call.access.callers.records();
     let prefix = access_key_record("");
     let keys = records
@@ -198,15 +278,12 @@ pub(super) fn concern_of_access_keys(call: &Call<'_>) -> Option<Concern> {
     let is_any_lost = keys.take(KEYS_TRIED_MAX).any(|(access_key, record)| {
         sealed_secret(record).is_some_and(|sealed| call.store.decrypt_secret(access_key, &sealed).is_none())
     });
-    is_any_lost.then(|| Concern {
-        severity: Severity::Critical,
-        title: "some access keys cannot be decrypted".to_owned(),
-        detail: "they were stored with another secret of the cluster file, so their requests are refused; put that secret back; if it is \
-                 lost, remove these keys and add them again"
-            .to_owned(),
-        command: None,
-        node: None,
-        disk: None,
-        is_job: false,
-    })
+    let detail = if is_protected(call) {
+        "they were stored under a master key that was set aside, so their requests are refused; give them new secret keys, as `bucketsctl \
+         access secrets` shows"
+    } else {
+        "they were stored with another secret of the cluster file, so their requests are refused; put that secret back; if it is lost, \
+         remove these keys and add them again"
+    };
+    is_any_lost.then(|| concern(Severity::Critical, "some access keys cannot be decrypted", detail, None))
 }

@@ -1,6 +1,7 @@
 //! Makes session tokens.
 
 use super::identity_change::{ChangeError, change};
+use crate::root_proofs::hardened_session;
 use buckets_engine::api::ObjectError;
 use buckets_identity::{Session, SessionKey};
 use buckets_s3_core::server::call::Call;
@@ -13,7 +14,8 @@ pub(crate) async fn seal_session(
     session: &Session,
     claims: &[(String, String)],
 ) -> Result<String, ChangeError> {
-    Ok(session_key(call).await?.seal(session, claims, nonce(call)))
+    let hardened = hardened_session(call, session);
+    Ok(session_key(call).await?.seal(hardened.as_ref().unwrap_or(session), claims, nonce(call)))
 }
 
 /// Creates the OAuth bearer token of a session.
@@ -33,7 +35,8 @@ fn nonce(call: &Call<'_>) -> [u8; 12] {
 }
 
 /// Returns the key that encrypts session tokens, and creates it on first use. A stored key that this node
-/// cannot decrypt is replaced: the deployment's secret has changed, which has already invalidated all tokens.
+/// cannot decrypt is replaced: the deployment's secret has changed, which has already invalidated all tokens. A
+/// node that only lacks the master key replaces nothing, because it cannot encrypt a new key either.
 pub(crate) async fn session_key(call: &Call<'_>) -> Result<Rc<SessionKey>, ChangeError> {
     let callers = &call.access.callers;
     if let Some(key) = callers.session_key() {

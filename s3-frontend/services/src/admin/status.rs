@@ -20,6 +20,7 @@ pub(super) async fn info(call: &Call<'_>) -> AdminResult<ServerInfo> {
     let mut info = info?;
     info.attention.extend(secrets::concern_of_access_keys(call));
     info.attention.extend(secrets::concern_of_secret(call));
+    info.attention.extend(secrets::concern_of_seal(call));
     info.attention.extend(backup::concern(call));
     info.attention.extend(people::concerns(call).await);
     let mut info = job_reports::with_jobs(call, with_sites(call, with_remotes(info, remotes), sites)).await;

@@ -102,7 +102,7 @@ pub(super) fn refused(shared: &Shared, request: &Request<'_>, error: S3Error) ->
 fn of_token(shared: &Shared, request: &Request<'_>, token: &str) -> S3Result<Proof<'static>> {
     let callers = &shared.access.callers;
     callers.check_loaded()?;
-    let key = callers.session_key().ok_or(Code::InvalidToken)?;
+    let key = callers.key_of_tokens()?;
     let token = token.trim();
     let token =
         key.open_bearer(token.strip_prefix(JAVA_TOKEN_PREFIX).unwrap_or(token)).ok_or(Code::InvalidToken)?;

@@ -98,6 +98,9 @@ pub(crate) fn usable(shared: &Shared, name: &str) -> Result<Settings, &'static s
     let target = find_stored(shared, name)
         .ok_or("this node does not know it; `bucketsctl event target add` adds it")?;
     match target.settings(shared) {
+        None if shared.store.check_seal().is_err() => {
+            Err("this node cannot decrypt it without the master key")
+        }
         None => Err("this node cannot decrypt it; add it again"),
         Some(settings) if settings.is_off => {
             Err("it is switched off; set enable=on with `mc admin config set`, or add it again")

@@ -7,6 +7,7 @@
 use super::minio_keys::TargetKind;
 use super::url::UrlParts;
 use buckets_engine::api::{IdentityChange, ObjectError};
+use buckets_engine::object::sealer::Sealer;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::event_targets::TargetAddress;
@@ -119,39 +120,34 @@ impl StoredTarget {
         present: Option<&StoredTarget>,
         settings: &Settings,
     ) -> Result<(), ObjectError> {
-        let sealed =
-            shared.store.encrypt_secret(&record_name(name), &String::from_utf8_lossy(&to_json(settings)));
-        replace(shared, name, present, Some(sealed)).await
+        let sealer = shared.store.sealer().await;
+        let sealed = sealer.encrypt(&record_name(name), &String::from_utf8_lossy(&to_json(settings)));
+        sealer.commit(replacement(name, present, Some(sealed))).await
     }
 
     pub(crate) async fn remove(&self, shared: &Shared) -> Result<(), ObjectError> {
-        replace(shared, &self.name, Some(self), None).await
+        shared.store.change_identities(replacement(&self.name, Some(self), None)).await
     }
 
-    /// Re-encrypts all stored targets with the deployment's current secret.
-    pub(crate) async fn renew_all(shared: &Shared) -> Result<(), ObjectError> {
+    /// Re-encrypts all stored targets with the current key.
+    pub(crate) async fn renew_all(shared: &Shared, sealer: &Sealer) -> Result<(), ObjectError> {
         for target in StoredTarget::all(shared) {
             if let Some(sealed) = target.sealed()
-                && let Some(renewed) = shared.store.renew_secret(&record_name(&target.name), &sealed)
+                && let Some(renewed) = sealer.renew(&record_name(&target.name), &sealed)
             {
-                replace(shared, &target.name, Some(&target), Some(renewed)).await?;
+                sealer.commit(replacement(&target.name, Some(&target), Some(renewed))).await?;
             }
         }
         Ok(())
     }
 }
 
-async fn replace(
-    shared: &Shared,
-    name: &str,
-    present: Option<&StoredTarget>,
-    sealed: Option<Bytes>,
-) -> Result<(), ObjectError> {
+fn replacement(name: &str, present: Option<&StoredTarget>, sealed: Option<Bytes>) -> Vec<IdentityChange> {
     let change = IdentityChange {
         name: record_name(name),
         present: present.map(|present| present.encoded.clone()),
         next: sealed.map(|sealed| to_json(&Record { sealed_settings: sealed.to_vec() }).into()),
         needs_no_buckets_of: None,
     };
-    shared.store.change_identities(vec![change]).await
+    vec![change]
 }

@@ -360,7 +360,10 @@ impl<'a> Replicator<'a> {
     ) -> Result<Self, String> {
         let target = &rule.target;
         let remote = RemoteObject::for_target(shared, target, &change.key);
-        let remote = remote.ok_or("it is missing in the configuration of this node")?;
+        let remote = remote.ok_or_else(|| match shared.store.check_seal() {
+            Ok(()) => "it is missing in the configuration of this node".to_owned(),
+            Err(error) => error.to_string(),
+        })?;
         let version = change.version.as_deref().and_then(VersionId::parse);
         Ok(Replicator { shared, bucket, rules, rule, target, key: &change.key, version, remote })
     }

@@ -8,6 +8,7 @@
 use buckets_admin_api::{RemoteKeys, RemoteLocation};
 use buckets_engine::api::REPLICATION_TARGET_PREFIX as PREFIX;
 use buckets_engine::api::{IdentityChange, ObjectError};
+use buckets_engine::object::sealer::Sealer;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
@@ -128,7 +129,8 @@ impl StoredTarget {
         present: Option<&StoredTarget>,
     ) -> Result<(), ObjectError> {
         let address = location.to_address();
-        let sealed_keys = shared.store.encrypt_secret(&secret_name(name, &address), &keys.to_text()).to_vec();
+        let sealer = shared.store.sealer().await;
+        let sealed_keys = sealer.encrypt(&secret_name(name, &address), &keys.to_text()).to_vec();
         let record = Record {
             address,
             sealed_keys,
@@ -137,37 +139,32 @@ impl StoredTarget {
             as_written,
             allows_permanent_deletes,
         };
-        replace(shared, name, present, Some(&record)).await
+        sealer.commit(replacement(name, present, Some(&record))).await
     }
 
     pub(crate) async fn remove(&self, shared: &Shared) -> Result<(), ObjectError> {
-        replace(shared, &self.name, Some(self), None).await
+        shared.store.change_identities(replacement(&self.name, Some(self), None)).await
     }
 
-    /// Re-encrypts the credentials of all targets with the deployment's current secret.
-    pub(crate) async fn renew_all(shared: &Shared) -> Result<(), ObjectError> {
+    /// Re-encrypts the credentials of all targets with the current key.
+    pub(crate) async fn renew_all(shared: &Shared, sealer: &Sealer) -> Result<(), ObjectError> {
         for target in StoredTarget::all(shared) {
             let name = secret_name(&target.name, &target.record.address);
-            if let Some(sealed) = shared.store.renew_secret(&name, &target.record.sealed_keys) {
+            if let Some(sealed) = sealer.renew(&name, &target.record.sealed_keys) {
                 let record = Record { sealed_keys: sealed.to_vec(), ..target.record.clone() };
-                replace(shared, &target.name, Some(&target), Some(&record)).await?;
+                sealer.commit(replacement(&target.name, Some(&target), Some(&record))).await?;
             }
         }
         Ok(())
     }
 }
 
-async fn replace(
-    shared: &Shared,
-    name: &str,
-    present: Option<&StoredTarget>,
-    next: Option<&Record>,
-) -> Result<(), ObjectError> {
+fn replacement(name: &str, present: Option<&StoredTarget>, next: Option<&Record>) -> Vec<IdentityChange> {
     let change = IdentityChange {
         name: format!("{PREFIX}{name}"),
         present: present.map(|present| present.encoded.clone()),
         next: next.map(|next| to_json(next).into()),
         needs_no_buckets_of: None,
     };
-    shared.store.change_identities(vec![change]).await
+    vec![change]
 }

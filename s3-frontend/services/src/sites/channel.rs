@@ -147,6 +147,7 @@ impl<'a> Channel<'a> {
     }
 
     pub(super) fn to(shared: &'a Shared, site: &Site) -> Result<Channel<'a>, Failure> {
+        shared.store.check_seal()?;
         let record = shared.access.callers.records().get(&access_key_record(&site.access_key)).cloned();
         let secret =
             record.and_then(|record| shared.store.decrypt_secret(&site.access_key, &sealed_secret(&record)?));

@@ -3,6 +3,7 @@
 use buckets_admin_api::SiteAddress;
 use buckets_engine::api::{BucketSites, IdentityChange, IdentityRecords, ObjectError, SITE_NUMBERS_RECORD};
 use buckets_identity::access_key_record;
+use buckets_identity::sites::key_of_site;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::server::Shared;
 use bytes::Bytes;
@@ -86,10 +87,10 @@ impl Group {
 }
 
 /// Applies `change` to the group record, starting from an empty group if there is none. Removes the access
-/// keys that no site uses any more, and adds `keys`, which are pairs of name and record.
+/// keys that no site uses any more, and adds the access keys of the sites in `keys`, with their secret keys.
 pub(super) async fn update(
     shared: &Shared,
-    keys: &[(String, Bytes)],
+    keys: &[(&Site, &String)],
     change: impl Fn(&mut Group) -> Result<(), ObjectError>,
 ) -> Result<(), ObjectError> {
     for _ in 0..ATTEMPTS_MAX {
@@ -110,9 +111,15 @@ pub(super) async fn update(
         ];
         let is_unused = |former: &&Site| group.others.iter().all(|site| site.access_key != former.access_key);
         let unused = before.others.iter().filter(is_unused).map(|former| (&former.access_key, None));
-        let of_keys = unused.chain(keys.iter().map(|(name, record)| (name, Some(record.clone()))));
+        let sealer = shared.store.sealer().await;
+        let of_keys = unused.chain(keys.iter().map(|(site, secret)| {
+            let sealed = sealer.encrypt(&site.access_key, secret);
+            let record =
+                key_of_site(&site.address.name, &sealed, shared.env.random_u64(), shared.env.unix_millis());
+            (&site.access_key, Some(record))
+        }));
         changes.extend(of_keys.map(|(name, next)| record_change(&records, &access_key_record(name), next)));
-        match shared.store.change_identities(changes).await {
+        match sealer.commit(changes).await {
             Err(ObjectError::OperationAborted) => {}
             result => return result,
         }

@@ -6,7 +6,9 @@ use super::group::{Group, record_change};
 use super::lww_map::{self, Item, LwwMap, Now, Present};
 use super::message::Failure;
 use super::state::SiteState;
+use crate::root_proofs::{hardened_secret, secret_for_site};
 use buckets_engine::api::{AccountId, IdentityChange, IdentityRecords, ObjectError, Timestamp};
+use buckets_engine::object::sealer::Sealer;
 use buckets_identity::sites::{self, Fields, SECRET_FIELD};
 use buckets_identity::{DEFAULT_ACCOUNT, RecordChange, account_of_record, account_record, link};
 use buckets_s3_core::protocol::json::to_json;
@@ -100,15 +102,20 @@ pub(super) fn notice(records: &IdentityRecords, name: &str, now: Now) -> Option<
 }
 
 /// Builds the item that describes an identity to another site. Returns `None` while a local change has not
-/// been stamped.
+/// been stamped, or while this node lacks the master key for the identity's secret.
 pub(super) fn item(shared: &Shared, records: &IdentityRecords, name: &str) -> Option<Item> {
     let (known, fields) = current(records, name, Now { unix_ms: 0, site: 0 }).ok()?;
     if known != LwwMap::for_item(records, name) {
         return None;
     }
-    let secret = if known.exists() { sites::secret_name(name) } else { None };
-    let secret =
-        secret.and_then(|key| shared.store.decrypt_secret(key, &sites::sealed_secret(records.get(name)?)?));
+    let secret_name = if known.exists() { sites::secret_name(name) } else { None };
+    let secret = secret_name
+        .and_then(|key| shared.store.decrypt_secret(key, &sites::sealed_secret(records.get(name)?)?));
+    if secret_name.is_some() && secret.is_none() {
+        // The other site would deny an identity that arrives without its secret.
+        shared.store.check_seal().ok()?;
+    }
+    let secret = secret.map(|secret| secret_for_site(shared, name, secret));
     Some(Item {
         name: name.to_owned(),
         known,
@@ -122,6 +129,7 @@ pub(super) fn item(shared: &Shared, records: &IdentityRecords, name: &str) -> Op
 /// are forgotten, as in [`LwwMap::lacks_removal`].
 fn merge(
     shared: &Shared,
+    sealer: &Sealer,
     records: &IdentityRecords,
     item: &Item,
     (now, forgotten): (Now, u64),
@@ -175,7 +183,8 @@ fn merge(
             && field == SECRET_FIELD
         {
             let secret = item.secret.as_ref().ok_or("the other site cannot decrypt its secret key")?;
-            sealed = Some(shared.store.encrypt_secret(key, secret));
+            sealed =
+                Some(sealer.encrypt(key, hardened_secret(shared, name, secret).as_ref().unwrap_or(secret)));
         }
     }
     known.forget_old_fields();
@@ -199,12 +208,16 @@ pub(super) async fn take_over(
     let mut all = Vec::new();
     let mut failed = Vec::new();
     for item in items {
-        match merge(shared, &records, item, (now, group.forgets_before_unix_ms)) {
+        let sealer = shared.store.sealer().await;
+        match merge(shared, &sealer, &records, item, (now, group.forgets_before_unix_ms)) {
             Ok(None) => {}
-            Ok(Some((name, mut changes))) => {
-                changes.push(turn.clone());
-                all.push((name, changes));
-            }
+            Ok(Some((name, mut changes))) => match sealer.condition() {
+                Ok(condition) => {
+                    changes.extend(condition.into_iter().chain([turn.clone()]));
+                    all.push((name, changes));
+                }
+                Err(error) => failed.push((name, error.to_string().into())),
+            },
             Err(why) => failed.push((item.name.clone(), refuse(shared, from, item, why).await)),
         }
         shared.env.yield_if_needed().await;

@@ -16,7 +16,7 @@ use super::message::{Description, Failure, Membership, Message};
 use crate::warehouse;
 use buckets_admin_api::{NewSite, SiteAddress, SiteRequest};
 use buckets_engine::api::{ObjectError, SITE_NUMBER_MAX};
-use buckets_identity::sites::{SITE_KEY_PREFIX, is_default_account, is_local, key_of_site};
+use buckets_identity::sites::{SITE_KEY_PREFIX, is_default_account, is_local};
 use buckets_s3_core::server::{ServerKind, Shared};
 use futures::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -448,14 +448,7 @@ pub(super) async fn join(shared: &Shared, membership: &Membership) -> Result<(),
     {
         return refused("the request is for another deployment, or was repeated");
     }
-    let key = |(site, secret): (&Site, &String)| {
-        let sealed = shared.store.encrypt_secret(&site.access_key, secret);
-        (
-            site.access_key.clone(),
-            key_of_site(&site.address.name, &sealed, shared.env.random_u64(), shared.env.unix_millis()),
-        )
-    };
-    group::update(shared, &new().map(key).collect::<Vec<_>>(), |group| {
+    group::update(shared, &new().collect::<Vec<_>>(), |group| {
         if group.id.is_empty() {
             (group.id, group.own) = (membership.group.clone(), membership.own.clone());
         } else if group.others.is_empty() {

@@ -10,6 +10,7 @@ use crate::fixture::{ACCESS_KEY, Report, SECRET_KEY, SharedReport, node_options}
 use crate::sites::world::options_of_site;
 use arc_swap::ArcSwap;
 use buckets_disk::FormatMode;
+use buckets_engine::encryption::GivenMasterKeys;
 use buckets_engine::format::{DiskSizes, format_disk};
 use buckets_engine::map::{DiskState, INLINE_BYTES_DEFAULT, NodeMap};
 use buckets_engine::node::{self, NodeOptions};
@@ -170,6 +171,12 @@ impl Deployment {
     /// From their next start on, the nodes derive their master key from the secret.
     pub fn derive_master_keys(&mut self) {
         self.options.master_keys = None;
+    }
+
+    /// From their next start on, the nodes have these master keys, and keep the secret on their disks.
+    pub fn keep_secret_on_disks(&mut self, master_keys: Arc<GivenMasterKeys>) {
+        self.options.master_keys = Some(master_keys);
+        self.options.stored_keys.has_secret = true;
     }
 
     /// Formats a disk that can be added.

@@ -28,6 +28,7 @@ mod reading;
 mod removal;
 mod returned_node;
 mod run;
+mod seal;
 mod secret;
 mod settling;
 mod setup;

@@ -34,7 +34,7 @@ fn first_secret() -> Secret {
     Secret::new(&[7; 32]).unwrap()
 }
 
-fn connect(run: &Run, node: usize, (access_key, secret_key): (&str, &str)) -> Client {
+pub fn connect(run: &Run, node: usize, (access_key, secret_key): (&str, &str)) -> Client {
     let client = run.simulation.node("client");
     let ip = run.sites[0].nodes[node].machine.ip();
     client.run(0, async |env| {
@@ -44,7 +44,7 @@ fn connect(run: &Run, node: usize, (access_key, secret_key): (&str, &str)) -> Cl
 }
 
 /// Repeats the request while the nodes are still finding each other.
-fn send(run: &Run, node: usize, keys: (&str, &str), request: &Request) -> Reply {
+pub fn send(run: &Run, node: usize, keys: (&str, &str), request: &Request) -> Reply {
     let attempt = |_| {
         let mut client = connect(run, node, keys);
         let reply = run.simulation.node("client").run(0, |_| client.send(request.clone()));
@@ -54,7 +54,7 @@ fn send(run: &Run, node: usize, keys: (&str, &str), request: &Request) -> Reply 
     (0..40).find_map(attempt).unwrap()
 }
 
-fn restart(run: &mut Run, nodes: &[usize]) {
+pub fn restart(run: &mut Run, nodes: &[usize]) {
     nodes.iter().for_each(|node| run.sites[0].nodes[*node].machine.crash());
     nodes.iter().for_each(|node| run.sites[0].start(*node));
     run.wait_for_nodes(0);

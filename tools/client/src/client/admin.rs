@@ -594,7 +594,17 @@ impl AdminClient {
         self.ask("POST", LOST_PARTITIONS_PATH, &[], &to_json(&GiveUpPartitions { groups }))
     }
 
-    /// Re-encrypts the stored secrets with the current secret of the cluster file.
+    /// Returns the stored secrets that the disks have revealed, or that cannot be decrypted.
+    pub fn stored_secrets(&self) -> Result<buckets_admin_api::StoredSecrets, AdminClientError> {
+        self.ask("GET", buckets_admin_api::STORED_SECRETS_PATH, &[], b"")
+    }
+
+    /// Returns whether the stored secrets have yet to move to the deployment key. Fails if they cannot do so now.
+    pub fn must_renew_secrets(&self) -> Result<bool, AdminClientError> {
+        self.ask("GET", RENEW_SECRETS_PATH, &[], b"")
+    }
+
+    /// Re-encrypts the stored secrets with the current secret of the cluster file, or with the deployment key.
     pub fn renew_secrets(&self) -> Result<RenewedSecrets, AdminClientError> {
         self.ask("POST", RENEW_SECRETS_PATH, &[], b"")
     }

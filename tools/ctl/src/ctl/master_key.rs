@@ -1,5 +1,6 @@
 //! `bucketsctl master-key`
 
+use super::stored_secrets::write_lost;
 use super::{Confirmation, Consent, CtlError, Output, ServerArgs};
 use buckets_admin_api::{DeploymentKeyInfo, ReplacedDeploymentKey};
 use buckets_tools_node::text::age::duration;
@@ -30,7 +31,7 @@ pub(super) enum MasterKeyCommand {
     /// case the lost key is found
     ///
     /// Give all nodes the same new master key first. The command refuses if a node can decrypt the deployment's key, still waits for
-    /// its keys, or does not respond. It deletes nothing. See "If the master key is lost" in docs/reference/encryption.md.
+    /// its keys, or does not respond. It deletes nothing, and lists the secret keys of users that were lost with the key. See "If the master key is lost" in docs/reference/encryption.md.
     SetAside(ChangeArgs),
 }
 
@@ -61,7 +62,8 @@ fn drop_former(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError>
 
 fn replace_deployment_key(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     args.consent.ask(
-        "New objects will be encrypted with a new key, and only the current master keys of the nodes will be able to decrypt objects.",
+        "New objects will be encrypted with a new key, and only the current master keys of the nodes will be able to decrypt objects. \
+         If the master key protects the stored secrets, all sessions and running batch jobs end.",
     )?;
     let replaced = args.server.connect()?.replace_deployment_key()?;
     out.show(&replaced, |out| write_replaced(out, &replaced))?;
@@ -75,20 +77,25 @@ fn retire_stored(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlErro
     let replaced = args.server.connect()?.retire_stored_master_keys()?;
     out.show(&replaced, |out| {
         writeln!(out, "the stored master key is retired; keep a copy of your own key")?;
-        write_replaced(out, &replaced)
+        write_replaced(out, &replaced)?;
+        if replaced.protects_secrets {
+            return Ok(());
+        }
+        writeln!(out, "to protect the secret keys of users with your key, too, run `bucketsctl secret renew`")
     })?;
     Ok(if replaced.late_nodes.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
 
 fn set_aside(args: ChangeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    args.consent.ask("New objects will be encrypted with a new key. Existing encrypted objects stay unreadable until the lost master key is found.")?;
+    args.consent.ask("New objects will be encrypted with a new key. Existing encrypted objects stay unreadable until the lost master key is found, and so do the secret keys of users, if that key has protected them.")?;
     let replaced = args.server.connect()?.set_aside_deployment_key()?;
     out.show(&replaced, |out| {
         writeln!(out, "new objects are now encrypted with deployment key {}; keep a copy of the new master key", replaced.key.number)?;
         for node in &replaced.late_nodes {
             writeln!(out, "node {node} has not confirmed that: it cannot encrypt until it reaches the other nodes again")?;
         }
-        writeln!(out, "older objects are kept: if you find the lost master key, add it beside the new one, and reload the nodes")
+        writeln!(out, "older objects are kept: if you find the lost master key, add it beside the new one, and reload the nodes")?;
+        write_lost(out, &replaced.lost_secrets)
     })?;
     Ok(if replaced.late_nodes.is_empty() { Exit::Ok } else { Exit::Degraded })
 }
@@ -124,6 +131,16 @@ fn write_replaced(out: &mut dyn Write, replaced: &ReplacedDeploymentKey) -> io::
         out,
         "the script keeps their metadata, tags and locks; see \"Replace the deployment key\" in docs/reference/encryption.md"
     )?;
+    if replaced.protects_secrets {
+        writeln!(
+            out,
+            "the secret keys of users and the other stored secrets are re-encrypted, and all sessions have ended"
+        )?;
+        return writeln!(
+            out,
+            "this key does not protect SSE-C, or keys in a key service ([kms]): they are unchanged"
+        );
+    }
     writeln!(
         out,
         "this key does not protect SSE-C, keys in a key service ([kms]), secret keys of users or sessions: they are unchanged"
@@ -153,7 +170,11 @@ mod tests {
             let key = DeploymentKeyInfo { number: 2, replaced_unix_ms: Some(1), master_keys };
             let late_nodes = late_nodes.iter().map(|node| (*node).to_owned()).collect();
             let mut text = Vec::new();
-            write_replaced(&mut text, &ReplacedDeploymentKey { key, late_nodes }).unwrap();
+            write_replaced(
+                &mut text,
+                &ReplacedDeploymentKey { key, late_nodes, protects_secrets: false, lost_secrets: Vec::new() },
+            )
+            .unwrap();
             String::from_utf8(text).unwrap()
         };
         let plain = text(1, &[]);

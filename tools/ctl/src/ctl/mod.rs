@@ -60,6 +60,7 @@ mod site;
 mod slow_requests;
 mod snapshot;
 mod speedtest;
+mod stored_secrets;
 mod table;
 mod target;
 mod terminal;

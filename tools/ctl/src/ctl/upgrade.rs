@@ -14,6 +14,8 @@ use std::io::{self, Write};
 /// A deployment below this format level has run release 0.4.0 or an earlier release, in which some policies
 /// and settings had another effect.
 const LEVEL_OF_SAFE_DEFAULTS: u16 = 12;
+/// From this format level on, the master key can protect the stored secrets.
+const LEVEL_OF_PROTECTED_SECRETS: u16 = 13;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct UpgradeArgs {
@@ -57,6 +59,8 @@ struct Finished {
     level: Option<u16>,
     raised: bool,
     replaced_secret: bool,
+    /// Whether the stored secrets have moved to the deployment key, which the master key protects.
+    protected_secrets: bool,
 }
 
 pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -79,19 +83,35 @@ pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     // The nodes of 0.4.0 cannot be asked about their secret.
     let replaced_secret =
         newest_level(&before) >= Some(LEVEL_OF_SAFE_DEFAULTS) && client.must_replace_secret()?;
-    if !raised && !replaced_secret {
-        return out.show(&Finished { level: before.level, raised, replaced_secret }, |out| {
-            writeln!(
-                out,
-                "nothing to finish: no node supports a later format level than {}",
-                or_unknown(before.level)
-            )
-        });
+    // A server of 0.5.0 does not know this question.
+    let protected_secrets = match client.must_renew_secrets() {
+        Err(AdminClientError::Refused { status: 400 | 404 | 405 | 501, .. })
+            if newest_level(&before).or(before.level) < Some(LEVEL_OF_PROTECTED_SECRETS) =>
+        {
+            false
+        }
+        answer => answer?,
+    };
+    if !raised && !replaced_secret && !protected_secrets {
+        return out.show(
+            &Finished { level: before.level, raised, replaced_secret, protected_secrets },
+            |out| {
+                writeln!(
+                    out,
+                    "nothing to finish: no node supports a later format level than {}",
+                    or_unknown(before.level)
+                )
+            },
+        );
     }
-    let consequences = [raising.as_deref(), replaced_secret.then_some(secret::CONSEQUENCE)];
+    let consequences = [
+        raising.as_deref(),
+        replaced_secret.then_some(secret::CONSEQUENCE),
+        protected_secrets.then_some(secret::CONSEQUENCE_OF_PROTECTION),
+    ];
     let consequence = Vec::from_iter(consequences.into_iter().flatten()).join(" ");
     if args.dry_run {
-        let finished = Finished { level: newest_level(&before), raised, replaced_secret };
+        let finished = Finished { level: newest_level(&before), raised, replaced_secret, protected_secrets };
         return out.show(&finished, |out| writeln!(out, "{consequence}"));
     }
     args.consent.ask(&consequence)?;
@@ -107,13 +127,23 @@ pub(super) fn run(args: UpgradeArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
             ))
         })?;
     }
-    out.show(&Finished { level, raised, replaced_secret }, |out| {
+    if protected_secrets {
+        client.renew_secrets().map_err(|error| {
+            CtlError::Other(format!(
+                "the format level is {}, but the master key does not protect the stored secrets yet, so repeat the command: {error}",
+                or_unknown(level)
+            ))
+        })?;
+    }
+    out.show(&Finished { level, raised, replaced_secret, protected_secrets }, |out| {
         writeln!(
             out,
             "the format level is now {}; nodes and gateways of older versions are refused",
             or_unknown(level)
         )?;
-        if replaced_secret { writeln!(out, "{}", secret::REPLACED) } else { Ok(()) }
+        let steps =
+            [replaced_secret.then_some(secret::REPLACED), protected_secrets.then_some(secret::PROTECTED)];
+        steps.into_iter().flatten().try_for_each(|step| writeln!(out, "{step}"))
     })
 }
 

@@ -18,6 +18,7 @@ mod disk_faults;
 mod disks;
 mod empty_disks;
 mod empty_start;
+mod gateway_key;
 mod greeting;
 mod joining;
 mod key_reload;
@@ -364,7 +365,9 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     let (set_up_service, set_up_client) =
         (!steps.is_empty()).then(|| set_up::service(&s3_options)).transpose()?.unzip();
     let sftp = sftp.map(|settings| sftp::start(settings, &config, cores)).transpose()?;
+    let key_check = (is_gateway && joining.is_none()).then(|| gateway_key::KeyCheck::new(signals.handle()));
     let shared = Shared {
+        key_check: key_check.clone(),
         local_clients: sftp.as_ref().map(buckets_sftp::Server::local_clients),
         set_up: set_up_service,
         has_key_for_uploads,
@@ -393,6 +396,8 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
             cluster_text: cluster_text.clone(),
             sftp: sftp.as_ref().map(buckets_sftp::Server::status),
             own_access: OwnAccess::new(&config, &origin),
+            is_gateway: key_check.is_some(),
+            stored_root_keys: stored_keys::find_root_keys(&config, &assembly, &origin),
             volume: config.minio_volume.clone(),
             former_volume: if config.minio_volume.is_none() {
                 minio_cli::former_volume(&assembly)
@@ -494,6 +499,9 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     }
     if let Some(reason) = map.why_superseded() {
         return Err(DaemonError::Setup(reason));
+    }
+    if key_check.is_some_and(|check| check.has_failed()) {
+        return Err(DaemonError::Setup(gateway_key::REFUSAL.to_owned()));
     }
     if ended?.is_some() || signals.pending().any(|signal| signal != SIGHUP) {
         return Ok(());

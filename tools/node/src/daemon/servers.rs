@@ -47,6 +47,8 @@ pub(super) struct Shared {
     pub(super) set_up: Option<Service>,
     /// Takes the result of [`automatic_encryption::check`], if the node encrypts all uploads.
     pub(super) has_key_for_uploads: Option<mpsc::Sender<bool>>,
+    /// Set on a gateway.
+    pub(super) key_check: Option<super::gateway_key::KeyCheck>,
     /// Checks that no bucket has the name of the path prefix, if a bucket could have that name.
     pub(super) prefix_check: Option<super::path_prefix::NameCheck>,
     /// How long requests in progress may take to finish at shutdown.
@@ -284,6 +286,11 @@ impl Core {
         }
         if self.index == 0
             && let Some(check) = &self.shared.prefix_check
+        {
+            env.spawn(check.clone().run(store.clone()));
+        }
+        if self.index == 0
+            && let Some(check) = &self.shared.key_check
         {
             env.spawn(check.clone().run(store.clone()));
         }

@@ -2,6 +2,7 @@
 
 use crate::cluster::CLUSTER_FILE;
 use crate::config::NodeConfig;
+use crate::keys::credentials::Origin;
 use crate::keys::master_keys::{self, KeySource, MASTER_KEYS_FILE};
 use crate::local_disks::{self, system_dir};
 use crate::minio_cli::master_keys_on_disks;
@@ -53,5 +54,22 @@ pub(super) fn find(config: &NodeConfig, assembly: &Assembly) -> StoredKeys {
         Some(KeySource::Minio { key, .. }) => key.file.as_deref().is_some_and(is_in_folder),
         _ => false,
     };
-    StoredKeys { files, has_secret, has_file_of_operator, are_accepted: config.accepts_stored_master_key }
+    StoredKeys {
+        files,
+        has_secret,
+        has_only_id: config.cluster.is_none(),
+        has_file_of_operator,
+        are_accepted: config.accepts_stored_master_key,
+    }
+}
+
+/// Returns the file in a data folder from which the node has taken root's keys, if there is one.
+pub(super) fn find_root_keys(config: &NodeConfig, assembly: &Assembly, origin: &Origin) -> Option<PathBuf> {
+    let file = match origin {
+        Origin::File(path) | Origin::Generated(path) => path,
+        Origin::Configuration if config.credentials.has_keys() => config.path.as_ref()?,
+        Origin::Configuration => &config.cluster.as_ref()?.file.path,
+        Origin::Environment | Origin::ClientEnvironment | Origin::MinioEnvironment => return None,
+    };
+    DataFolders::new(assembly).contain(file).then(|| file.clone())
 }

@@ -45,6 +45,7 @@ pub(crate) use key_files::{
 pub(crate) use minio_volume::{former_volume, open_volume};
 pub use minio_volume::{ignored_settings, static_key};
 pub use settings::{Server, local_access};
+pub use variables::master_key_of_variables;
 pub(crate) use variables::{apply_without_server, client_options, newest_master_key};
 
 use crate::cluster::{Addresses, CLUSTER_FILE, ClusterFile};

@@ -27,6 +27,11 @@ const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "a backup of several nodes can miss objects that are renamed while it runs"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
     (12, "a start applies a change to a declared part only if it is a policy or membership that allows less"),
+    (
+        13,
+        "a master key of your own does not keep the disks from revealing the secret keys of users, unless the cluster file lies outside them",
+    ),
+    (13, "root's links, sessions and batch jobs contain a hash of root's secret key that is quick to test"),
     (13, "a new link to a file also serves later content with the file's name"),
 ];
 

@@ -5,9 +5,11 @@
 
 use crate::status::concern_builder::concern;
 use buckets_admin_api::{Concern, Severity};
+use buckets_engine::api::SealState;
 use buckets_engine::object::status::{NodeStatus, PeerStatus};
 use buckets_engine::object::store::Store;
 use buckets_engine::report::{NodeReport, work};
+use std::path::Path;
 
 pub(super) fn lacks_key(report: &NodeReport) -> bool {
     report.failing.contains_key(work::DECRYPT_KEY)
@@ -15,7 +17,11 @@ pub(super) fn lacks_key(report: &NodeReport) -> bool {
 
 /// Returns a concern if any node is missing the master key. `bucketsctl master-key set-aside` appears in the
 /// text and not in the `command` field, because nobody should run it without reading the explanation.
-pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
+pub(super) fn of_missing_key(store: &Store, status: &NodeStatus) -> Option<Concern> {
+    let users = match store.seal_state() {
+        SealState::UnderKey | SealState::Unfinished => "all access keys except root's get status 503, and ",
+        SealState::UnderSecret | SealState::Due => "",
+    };
     let is_lacking = |node: &&PeerStatus| node.report.as_ref().is_some_and(lacks_key);
     let lacking: Vec<&str> = status.nodes.iter().filter(is_lacking).map(|node| node.name.as_str()).collect();
     let place = match lacking.len() {
@@ -29,13 +35,32 @@ pub(super) fn of_missing_key(status: &NodeStatus) -> Option<Concern> {
             return Some(concern(
                 Severity::Critical,
                 "no node has the master key of this deployment",
-                detail,
+                format!("{users}{detail}"),
             ));
         }
     };
     let detail = "objects cannot be encrypted or decrypted there; configure the master keys of the other nodes there, and reload; if you \
                   are changing the master key, restart no further node, and finish with `bucketsctl master-key drop-former`";
-    Some(concern(Severity::Critical, format!("the master key is missing on {place}"), detail))
+    Some(concern(
+        Severity::Critical,
+        format!("the master key is missing on {place}"),
+        format!("{users}{detail}"),
+    ))
+}
+
+/// Returns a concern if root's keys lie in `file`, in a data folder, and so undo what the master key protects.
+/// Without such a master key, the disks reveal all secrets anyway.
+pub(super) fn of_root_keys(store: &Store, file: Option<&Path>) -> Option<Concern> {
+    let file = file?;
+    if !store.has_own_master_key() {
+        return None;
+    }
+    let detail = format!(
+        "whoever gets the disk can read {}, and sign in as root; restart the node with new keys in MINIO_ROOT_USER and MINIO_ROOT_PASSWORD, \
+         or in BUCKETS_ROOT_ACCESS_KEY and BUCKETS_ROOT_SECRET_KEY",
+        file.display()
+    );
+    Some(concern(Severity::Warning, "root's keys lie in a data folder", detail))
 }
 
 pub(super) fn of_keys_set_aside(count: usize) -> Option<Concern> {
@@ -46,7 +71,8 @@ pub(super) fn of_keys_set_aside(count: usize) -> Option<Concern> {
 /// Returns a concern if the deployment uses encryption although its disks reveal the master key, unless the
 /// operator has accepted that. The command that retires the key is in the text, because a restart comes first.
 pub(super) fn of_stored_key(store: &Store, status: &NodeStatus) -> Option<Concern> {
-    if store.check_stored_key().is_ok() || !store.uses_encryption() {
+    let protects_secrets = matches!(store.seal_state(), SealState::UnderKey | SealState::Unfinished);
+    if store.check_stored_key().is_ok() || !(store.uses_encryption() || protects_secrets) {
         return None;
     }
     let (restart, retire) = if store.stored_keys().has_file_of_operator {

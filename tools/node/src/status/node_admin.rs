@@ -81,6 +81,9 @@ pub(crate) struct StoreAdminOptions {
     pub(crate) volume: Option<Arc<Volume>>,
     pub(crate) former_volume: Option<Arc<FormerVolume>>,
     pub(crate) own_access: OwnAccess,
+    pub(crate) is_gateway: bool,
+    /// The file in a data folder from which the node has taken root's keys at its start.
+    pub(crate) stored_root_keys: Option<std::path::PathBuf>,
 }
 
 /// Implements the node's admin operations on one core.
@@ -211,6 +214,9 @@ impl NodeAdmin for StoreAdmin {
             );
         }
         self.store.ready()?;
+        if self.options.is_gateway && self.store.lacks_key_of_secrets() {
+            return Err("this gateway lacks the master key that decrypts the secret keys of users".to_owned());
+        }
         if self.options.is_setting_up.load(Ordering::SeqCst) {
             return Err(
                 "this node still creates buckets and users for its start: its log says what it waits for"
@@ -261,12 +267,13 @@ impl NodeAdmin for StoreAdmin {
             // of pending repairs.
             let is_complete = status.nodes.iter().all(|node| node.report.is_some());
             let links = self.store.broken_links();
-            let missing_key = master_key::of_missing_key(status);
+            let missing_key = master_key::of_missing_key(&self.store, status);
             let stored_key = master_key::of_stored_key(&self.store, status);
             let is_well = is_complete
                 && links.is_empty()
                 && info.key_service_failures.is_empty()
                 && missing_key.is_none()
+                && self.store.check_seal().is_ok()
                 && stored_key.is_none();
             let verdict = if is_well { info.verdict } else { info.verdict.max(Verdict::Degraded) };
             let not_ready = self.ready().err();
@@ -291,6 +298,8 @@ impl NodeAdmin for StoreAdmin {
                 info.attention.extend(volume.concerns(&self.store));
             }
             info.attention.extend(missing_key);
+            info.attention
+                .extend(master_key::of_root_keys(&self.store, self.options.stored_root_keys.as_deref()));
             info.attention.extend(master_key::of_keys_set_aside(self.store.count_keys_set_aside()));
             info.attention.extend(self.concerns_of_flushes());
             info.attention.extend(self.options.sftp.iter().flat_map(|status| sftp::concerns(status)));

@@ -7,6 +7,7 @@
 //! - Evicting a caller does not discard the unreported time at which its key was last used.
 
 use super::parsing::ParsingLimit;
+use super::root_proofs::{RootProofs, SlowHash};
 use super::usage::QuotaHolder;
 use crate::protocol::limits::{CALLER_POLICIES_BYTES_MAX, CALLERS_MAX};
 use crate::protocol::s3::auth::signing::SigningKey;
@@ -33,6 +34,7 @@ use std::sync::Arc;
 pub struct Callers {
     store: Store,
     root_key: Arc<ArcSwap<RootKey>>,
+    pub root_proofs: RootProofs,
     providers: Option<ConfiguredProviders>,
     known: RefCell<CachedCallers>,
     parsing: ParsingLimit,
@@ -88,8 +90,10 @@ impl Callers {
         store: Store,
         root_key: Arc<ArcSwap<RootKey>>,
         providers: Option<ConfiguredProviders>,
+        slow_hash: SlowHash,
     ) -> Callers {
         Callers {
+            root_proofs: RootProofs::new(store.clone(), slow_hash),
             store,
             root_key,
             providers,
@@ -292,12 +296,13 @@ impl Callers {
         }
         let (caller, sealed) = &known.of_keys[access_key];
         let Some(secret_key) = self.store.decrypt_secret(access_key, sealed) else {
+            self.store.check_seal()?;
             if let Some(Line { suppressed }) = self.unreadable.line(self.store.env().now()) {
                 tracing::error!(
                     access_key,
                     suppressed,
                     "the secret key of a user cannot be decrypted: was the deployment's secret changed, or the node started without its \
-                     cluster file? Otherwise create the access key again"
+                     cluster file, or the master key set aside? Otherwise give the access key a new secret key"
                 );
             }
             return Err(unknown(access_key));
@@ -306,13 +311,18 @@ impl Callers {
     }
 
     fn of_session(&self, root: &RootKey, access_key: &str, token: &str) -> S3Result<(Rc<Caller>, String)> {
-        let session_key = self.session_key().ok_or(Code::InvalidToken)?;
-        let session = session_key.open(token).ok_or(Code::InvalidToken)?;
+        let session_key = self.key_of_tokens()?;
+        let mut session = session_key.open(token).ok_or(Code::InvalidToken)?;
         if session.access_key != access_key {
             return Err(Code::InvalidToken.into());
         }
         let is_of_root = session.parent_key.as_deref() == Some(&*root.access_key);
-        if session.root_secret != is_of_root.then(|| root.fingerprint()) {
+        let fingerprint = is_of_root.then(|| root.fingerprint());
+        if let Some(proof) = session.root_proof.take() {
+            let proved = fingerprint.filter(|fingerprint| self.root_proofs.matches(&proof, *fingerprint));
+            session.root_secret = Some(proved.ok_or(Code::ExpiredToken)?);
+        }
+        if session.root_secret != fingerprint {
             // Root's key has changed since the session was issued, and root's former access key may now
             // belong to a user.
             return Err(Code::ExpiredToken.into());
@@ -353,6 +363,16 @@ impl Callers {
             return Code::AccessDenied.with_message("A policy of the user cannot be read.");
         }
         unknown(access_key)
+    }
+
+    /// Returns the key that checks session tokens. Fails with status 503 while this node cannot decrypt that key,
+    /// and with `InvalidToken` if no token can be valid.
+    pub fn key_of_tokens(&self) -> S3Result<Rc<SessionKey>> {
+        if let Some(key) = self.session_key() {
+            return Ok(key);
+        }
+        self.store.check_seal()?;
+        Err(Code::InvalidToken.into())
     }
 
     /// Returns the key that protects session tokens, if the deployment has one.

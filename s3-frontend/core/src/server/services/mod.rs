@@ -84,6 +84,9 @@ pub trait Services: Any {
         Box::pin(async { Err(S3Error::not_implemented("the status of replication")) })
     }
 
+    /// Returns the function that hardens the proofs of root's secret key.
+    fn slow_hash(&self) -> super::access::root_proofs::SlowHash;
+
     /// Returns the creation stamp by which all sites know a bucket, or `None` if the bucket has no such stamp.
     fn birth_of_bucket(&self, _shared: &Shared, _bucket: &BucketInfo) -> Option<String> {
         None

@@ -14,6 +14,7 @@ use super::buckets;
 use super::format::{Bucket, Fate, Note, Record, Stage, bucket_item};
 use super::records::{self, unreadable};
 use buckets_engine::api::ObjectError;
+use buckets_engine::object::sealer::Sealer;
 use buckets_identity::sites::{fields_of, is_default_account};
 use buckets_identity::{
     AccessKey, DEFAULT_ACCOUNT, RecordChange, Records, User, account_of_record, get_of_account, policy_text,
@@ -55,15 +56,16 @@ impl InUse {
             return records::restore(call, &some, goal).await;
         }
         let stored = call.access.callers.records();
+        let sealer = call.store.sealer().await;
         let mut changes = Vec::new();
         for record in some {
-            if let Some(next) = self.record(call, &stored, &record).await? {
+            if let Some(next) = self.record(call, &sealer, &stored, &record).await? {
                 let present = stored.get(&record.name).cloned();
                 changes.push(RecordChange { name: record.name, present, next: Some(next) });
             }
             call.env.yield_if_needed().await;
         }
-        records::write(call, changes).await?;
+        records::write_sealed(&sealer, changes).await?;
         for note in self.notes.iter().filter(|note| self.accepted.contains(&note.item)) {
             if matches!(note.fate, Fate::Restored | Fate::Reverted) {
                 tracing::warn!(
@@ -80,13 +82,14 @@ impl InUse {
     async fn record(
         &mut self,
         call: &Call<'_>,
+        sealer: &Sealer,
         stored: &Records,
         record: &Record,
     ) -> Result<Option<Bytes>, ObjectError> {
         let name = record.name.as_str();
         let (kind, path) = name.split_once('/').unwrap_or((name, ""));
         let present = stored.get(name).map(|present| &present[..]);
-        let wanted = records::prepared(call, record, present).await?;
+        let wanted = records::prepared(call, sealer, record, present).await?;
         if kind == "link" {
             return Ok(wanted);
         }

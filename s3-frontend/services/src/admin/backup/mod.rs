@@ -20,7 +20,7 @@ mod last_backup;
 mod later_keys;
 pub(super) mod objects;
 mod one_bucket;
-mod records;
+pub(super) mod records;
 mod restore;
 mod salvaged_buckets;
 mod salvaged_identities;
@@ -28,10 +28,10 @@ mod salvaged_identities;
 pub(super) use last_backup::last_backup;
 pub(super) use restore::concern;
 
+use super::exports::{audit_export, records_to_export};
 use super::identity_change::with_newest_records;
 use super::minio::encryption::{Salt, decrypt_minio_answer, encrypt_minio_request};
 use super::remotes::parse_with_keys;
-use super::secrets::{audit_export, records_to_export};
 use super::{AdminResult, Refused};
 use buckets_engine::api::ObjectError;
 use buckets_s3_core::protocol::http::head::Method;
@@ -113,6 +113,7 @@ fn authorize(call: &Call<'_>) -> S3Result<String> {
 /// by the buckets.
 async fn page(call: &Call<'_>, from: &str) -> Result<Page, ObjectError> {
     let stored = records_to_export(call).await?;
+    call.store.check_seal()?;
     if concern(call).is_some() {
         let why = "a backup would lack the rules that wait for `bucketsctl restore --finish`; if the file being \
          restored is lost, run `bucketsctl restore --abandon`";

@@ -7,10 +7,12 @@
 use super::format::{Record, Stage};
 use crate::admin::declared;
 use crate::admin::migration_records;
+use crate::root_proofs::hardened_secret;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::backup::LAST_BACKUP_RECORD;
 use buckets_engine::api::{IdentityChange, ObjectError, RemoteAccess, RemoteId};
+use buckets_engine::object::sealer::Sealer;
 use buckets_identity::link::{self, Link};
 use buckets_identity::sites::{is_local, mend, rank, sealed_secret};
 use buckets_identity::{AccessKey, Account, RecordChange, Records, User, access_key_record, get};
@@ -69,6 +71,7 @@ impl Kind {
             "account-usage"
             | "cluster-secret"
             | "kms-key"
+            | "seal"
             | "sessions"
             | declared::KIND
             | migration_records::KIND
@@ -160,21 +163,41 @@ fn unseal(
     name: &str,
     stored: &[u8],
 ) -> Option<(Map<String, Value>, String)> {
+    let (fields, secret_name, sealed) = split_off_secret(kind, name, stored)?;
+    Some((fields, decrypt(&secret_name, &sealed)?))
+}
+
+/// Returns the other fields of a record, the name to which its secret is bound, and the encrypted secret.
+fn split_off_secret(kind: Kind, name: &str, stored: &[u8]) -> Option<(Map<String, Value>, String, Vec<u8>)> {
     let mut fields: Map<String, Value> = serde_json::from_slice(stored).ok()?;
     let (field, secret_name) = kind.secret(name, &fields)?;
     let sealed = fields.remove(field)?;
     let sealed =
         if kind.seals_in_base64() { sealed_secret(stored)? } else { serde_json::from_value(sealed).ok()? };
-    Some((fields, decrypt(&secret_name, &sealed)?))
+    Some((fields, secret_name, sealed))
 }
 
-fn seal(call: &Call<'_>, kind: Kind, record: &Record) -> Option<Bytes> {
+/// Like [`split_off_secret`], for any stored record of an access key, a link, a remote store or a target.
+pub(in crate::admin) fn secret_of(
+    name: &str,
+    stored: &[u8],
+) -> Option<(Map<String, Value>, String, Vec<u8>)> {
+    let kind = if name.starts_with(STORES_OF_BUCKETS) { Kind::Tier } else { Kind::from_name(name)? };
+    if matches!(kind, Kind::Plain | Kind::NotCopied) {
+        return None;
+    }
+    split_off_secret(kind, name, stored)
+}
+
+fn seal(call: &Call<'_>, sealer: &Sealer, kind: Kind, record: &Record) -> Option<Bytes> {
     if kind == Kind::Plain {
         return Some(record.text.clone().into());
     }
     let mut fields: Map<String, Value> = serde_json::from_str(&record.text).ok()?;
     let (field, secret_name) = kind.secret(&record.name, &fields)?;
-    let sealed = call.store.encrypt_secret(&secret_name, record.secret.as_ref()?);
+    let secret = record.secret.as_ref()?;
+    let sealed =
+        sealer.encrypt(&secret_name, hardened_secret(call, &record.name, secret).as_ref().unwrap_or(secret));
     let sealed = if kind.seals_in_base64() { STANDARD.encode(sealed).into() } else { sealed.to_vec().into() };
     fields.insert(field.to_owned(), sealed);
     if kind == Kind::Tier {
@@ -184,6 +207,7 @@ fn seal(call: &Call<'_>, kind: Kind, record: &Record) -> Option<Bytes> {
 }
 
 pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) -> Result<(), ObjectError> {
+    let sealer = call.store.sealer().await;
     let stored = call.access.callers.records();
     let mut changes = Vec::new();
     let mut replaced = Vec::new();
@@ -191,7 +215,7 @@ pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) ->
         let present = stored.get(&record.name).cloned();
         let next = match goal {
             Stage::Finished => finished(record, present.as_deref())?,
-            _ => prepared(call, record, present.as_deref()).await?,
+            _ => prepared(call, &sealer, record, present.as_deref()).await?,
         };
         if next.is_some() && next != present {
             if present.is_some() && goal != Stage::Finished {
@@ -209,7 +233,7 @@ pub(super) async fn restore(call: &Call<'_>, records: &[Record], goal: Stage) ->
             "a restore replaces identities, which may regain permissions"
         );
     }
-    write(call, changes).await
+    write_sealed(&sealer, changes).await
 }
 
 /// If the restored user replaces a different user with the same name, returns the changes that delete the
@@ -234,6 +258,7 @@ pub(super) fn unreadable(record: &Record) -> ObjectError {
 /// are held back, because the restored objects may take more space than the clients had used.
 pub(super) async fn prepared(
     call: &Call<'_>,
+    sealer: &Sealer,
     record: &Record,
     present: Option<&[u8]>,
 ) -> Result<Option<Bytes>, ObjectError> {
@@ -266,7 +291,7 @@ pub(super) async fn prepared(
                 Link { bucket_id: bucket.id.to_string(), bucket_birth, is_suspended: true, ..link };
             let text = String::from_utf8_lossy(&to_json(&attached)).into_owned();
             let attached = Record { name: record.name.clone(), text, secret: record.secret.clone() };
-            return seal(call, kind, &attached).map(Some).ok_or_else(|| unreadable(record));
+            return seal(call, sealer, kind, &attached).map(Some).ok_or_else(|| unreadable(record));
         }
         (_, "account-name") if present.is_some_and(|id| id != record.text.as_bytes()) => {
             return conflict(format!("another account has the name {name} here; remove it first"));
@@ -279,7 +304,7 @@ pub(super) async fn prepared(
         (_, "default-encryption") => call.store.check_master_key().await?,
         _ => {}
     }
-    seal(call, kind, record).map(Some).ok_or_else(|| unreadable(record))
+    seal(call, sealer, kind, record).map(Some).ok_or_else(|| unreadable(record))
 }
 
 /// Returns the value to store for a record after the objects are copied, or `None` to store nothing. This
@@ -305,15 +330,20 @@ pub(super) async fn recount(call: &Call<'_>) -> Result<(), ObjectError> {
 }
 
 pub(super) async fn write(call: &Call<'_>, changes: Vec<RecordChange>) -> Result<(), ObjectError> {
+    write_sealed(&call.store.sealer().await, changes).await
+}
+
+/// Like [`write`], for changes whose secrets `sealer` has encrypted.
+pub(super) async fn write_sealed(sealer: &Sealer, changes: Vec<RecordChange>) -> Result<(), ObjectError> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     for RecordChange { name, present, next } in changes {
         bytes += name.len() + present.iter().chain(&next).map(Bytes::len).sum::<usize>();
         batch.push(IdentityChange { name, present, next, needs_no_buckets_of: None });
         if bytes >= CHANGE_BYTES {
-            call.store.change_identities(std::mem::take(&mut batch)).await?;
+            sealer.commit(std::mem::take(&mut batch)).await?;
             bytes = 0;
         }
     }
-    if batch.is_empty() { Ok(()) } else { call.store.change_identities(batch).await }
+    if batch.is_empty() { Ok(()) } else { sealer.commit(batch).await }
 }

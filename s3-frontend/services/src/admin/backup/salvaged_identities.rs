@@ -152,7 +152,7 @@ impl<'a> Identities<'a> {
                     }
                 }
                 Err(UNDECRYPTABLE) => {
-                    let reason = "its secret cannot be decrypted; name the cluster file with --cluster";
+                    let reason = "its secret cannot be decrypted; name the master key with --master-keys, or the cluster file with --cluster";
                     self.leave_out(Fate::Lost, name, reason);
                 }
                 Err(why) => self.leave_out(Fate::NotCopied, name, why),

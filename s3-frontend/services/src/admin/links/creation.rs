@@ -77,6 +77,7 @@ pub(in crate::admin) async fn create(call: &Call<'_>, body: &mut RequestBody<'_>
     let is_of_session = creator.issued_unix_ms.is_some();
     let token = call.header("x-amz-security-token").unwrap_or_default();
     let proof = if is_of_session { token.to_owned() } else { creator.root_proof() };
+    let proof = crate::root_proofs::hardened_proof(call, &proof).unwrap_or(proof);
     let link = Link {
         account: caller.identity.account.clone(),
         owner: caller.link_owner(),

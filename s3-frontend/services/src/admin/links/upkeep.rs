@@ -1,10 +1,11 @@
-//! Removes expired links.
+//! Removes expired links, and hardens the proofs that an interrupted `upgrade finish` has left.
 //!
 //! What must hold: a link whose creator or bucket seems to be missing is kept, because the creator or the bucket
 //! may still arrive from another site.
 
 use buckets_engine::api::{IdentityChange, ObjectError};
 use buckets_engine::core::Next;
+use buckets_engine::object::sealer::Sealer;
 use buckets_identity::link::Link;
 use buckets_identity::{Edit, IdentityError, RecordChange, list};
 use buckets_s3_core::server::Shared;
@@ -26,6 +27,8 @@ pub(crate) fn start(shared: &Rc<Shared>) {
         }
         if shared.store.leads_root() {
             shared.store.attempted("remove expired links", pass(shared).await);
+            let hardened = crate::root_proofs::harden_stored(shared).await;
+            shared.store.attempted("replace the quick hashes of root's secret key", hardened);
         }
         Next::After(PAUSE)
     });
@@ -42,7 +45,8 @@ async fn pass(shared: &Shared) -> Result<(), ObjectError> {
         shared.env.yield_if_needed().await;
     }
     for some in expired.chunks(LINKS_PER_CHANGE) {
-        match shared.store.change_identities(removals_of(shared, some)?).await {
+        let sealer = shared.store.sealer().await;
+        match sealer.commit(removals_of(shared, &sealer, some)?).await {
             // After a concurrent change, the next pass handles these links.
             Ok(()) | Err(ObjectError::OperationAborted) => {}
             Err(error) => return Err(error),
@@ -51,10 +55,10 @@ async fn pass(shared: &Shared) -> Result<(), ObjectError> {
     Ok(())
 }
 
-fn removals_of(shared: &Shared, names: &[&str]) -> Result<Vec<IdentityChange>, ObjectError> {
+fn removals_of(shared: &Shared, sealer: &Sealer, names: &[&str]) -> Result<Vec<IdentityChange>, ObjectError> {
     let records = shared.access.callers.records();
     let random = || shared.env.random_u64();
-    let seal = |name: &str, secret: &str| shared.store.encrypt_secret(name, secret);
+    let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
     let mut edit = Edit::new(&records, shared.env.unix_millis(), &random, &seal, "");
     let refused = |error: IdentityError| ObjectError::Conflict(error.message);
     for name in names {

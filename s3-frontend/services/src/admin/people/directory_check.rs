@@ -62,7 +62,8 @@ async fn check(shared: &Shared, pass: Option<&dyn DirectoryPass>, id: &str) -> R
     // longer existed.
     let found = describe_again(shared, pass, &person.profile).await?.filter(|profile| profile.id() == id);
     let random = || shared.env.random_u64();
-    let seal = |name: &str, secret: &str| shared.store.encrypt_secret(name, secret);
+    let sealer = shared.store.sealer().await;
+    let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
     let mut edit = Edit::new(&records, shared.env.unix_millis(), &random, &seal, "");
     let edited = match &found {
         Some(profile) => edit.update_person(profile),
@@ -81,7 +82,7 @@ async fn check(shared: &Shared, pass: Option<&dyn DirectoryPass>, id: &str) -> R
     });
     let mut changes: Vec<IdentityChange> = changes.collect();
     changes.push(shared.store.identity_turn(true));
-    shared.store.change_identities(changes).await?;
+    sealer.commit(changes).await?;
     match found {
         Some(_) => {
             tracing::info!(dn, "access keys were updated with their user's current groups from the directory")

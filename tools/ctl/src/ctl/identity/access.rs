@@ -25,6 +25,8 @@ pub(in crate::ctl) enum AccessCommand {
     /// The answer covers all objects of a bucket or folder, and all values of the condition keys that --condition
     /// does not give.
     Check(QuestionArgs),
+    /// Show the stored secrets that a disk may reveal without the master key, and those that cannot be decrypted
+    Secrets(ServerArgs),
 }
 
 #[derive(Debug, clap::Args)]
@@ -38,6 +40,7 @@ pub(in crate::ctl) struct BucketArgs {
 
 pub(in crate::ctl) fn run(command: AccessCommand, out: &mut Output<'_>) -> Result<Exit, CtlError> {
     let (server, bucket) = match command {
+        AccessCommand::Secrets(server) => return crate::ctl::stored_secrets::run(server, out),
         AccessCommand::Public(server) => (server, None),
         AccessCommand::Bucket(BucketArgs { bucket, server }) => (server, Some(bucket)),
         AccessCommand::List(args) => return ways::list(args, out),

@@ -8,6 +8,7 @@ use buckets_engine::salvage::Request;
 use buckets_ring::format::SYSTEM_DIR;
 use buckets_tools_node::cluster::ClusterFile;
 use buckets_tools_node::keys::master_keys::{self, KeySource, MASTER_KEYS_FILE, MASTER_KEYS_VARIABLE};
+use buckets_tools_node::minio_cli::master_key_of_variables;
 use std::path::{Path, PathBuf};
 
 const MINIO_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
@@ -32,6 +33,8 @@ pub(super) fn add_to(
             || CtlError::Other(format!("{MINIO_VARIABLE} must be NAME:KEY, with 32 bytes in Base64"));
         request.master_keys.push(parse_minio_key(&text).ok_or_else(invalid)?);
     }
+    // The variables can also name a file with the key.
+    request.master_keys.extend(master_key_of_variables());
     if let Some(path) = cluster {
         request.secrets.push(ClusterFile::load(path)?.secrets);
     }

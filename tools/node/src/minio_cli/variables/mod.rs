@@ -16,6 +16,7 @@ mod openid;
 pub(super) mod refused;
 mod targets;
 
+pub use objects::master_key_of_variables;
 pub(crate) use objects::newest_master_key;
 
 use super::args::ServerArgs;

@@ -7,6 +7,7 @@ use crate::minio_cli::error::ServerError;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use buckets_engine::api::CompressionRules;
+use buckets_engine::encryption::MasterKeys;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use zeroize::Zeroizing;
@@ -50,6 +51,11 @@ pub(crate) fn newest_master_key() -> Result<GivenKey, ServerError> {
     let variable = |name: &str| std::env::var(name).ok();
     let environment = Environment::load(&variable)?.with_presets(Path::new("/"))?;
     given_key(&environment, &environment.key(KEY)?.unwrap_or_default())
+}
+
+/// Returns the master key that `bucketsd server` would take from MinIO's variables and their files, if any.
+pub fn master_key_of_variables() -> Option<MasterKeys> {
+    MasterKeys::new(vec![*newest_master_key().ok()?.bytes])
 }
 
 fn given_key(environment: &Environment<'_>, text: &str) -> Result<GivenKey, ServerError> {

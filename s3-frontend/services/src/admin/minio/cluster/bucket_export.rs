@@ -1,8 +1,8 @@
 //! `mc admin cluster bucket export`.
 
 use super::transfer::{self, LEFT_OUT};
+use crate::admin::exports::records_to_export;
 use crate::admin::minio::answer::MinioResult;
-use crate::admin::secrets::records_to_export;
 use crate::minio_format::archive::Files;
 use buckets_engine::api::{BucketDocument, Versioning};
 use buckets_policy::{Action, PolicyKind, minio};

@@ -5,12 +5,12 @@
 //! The export fails if that could lift a denial.
 
 use super::transfer::{self, LEFT_OUT};
+use crate::admin::exports::{audit_export, records_to_export};
 use crate::admin::minio::answer::{MinioResult, Status};
 use crate::admin::minio::owner::Owner;
 use crate::admin::minio::policies::time_text;
 use crate::admin::minio::users::join;
 use crate::admin::people;
-use crate::admin::secrets::{audit_export, records_to_export};
 use crate::minio_format::archive::Files;
 use crate::minio_format::policy::BUILT_IN;
 use crate::minio_format::users::{LDAP_USER_PATH, ORIGIN_FILE, Origin, SECTIONS, file_name};
@@ -34,6 +34,7 @@ pub(super) async fn export(call: &Call<'_>) -> MinioResult {
     audit_export(call);
     call.check_admin(Action::ExportIAM)?;
     let records = records_to_export(call).await?;
+    call.store.check_seal()?;
     let account = call.account();
     let account = account.as_str();
     let root_keys = keys_of(&records, account, None);

@@ -317,7 +317,8 @@ async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> 
     let mut records = Records::clone(&call.access.callers.records());
     let root = call.options.root_key.load().access_key.clone();
     let random = || call.env.random_u64();
-    let seal = |name: &str, secret: &str| call.store.encrypt_secret(name, secret);
+    let sealer = call.store.sealer().await;
+    let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
     let mut refusals = Vec::new();
     for (at, (name, step)) in steps.iter().enumerate() {
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);

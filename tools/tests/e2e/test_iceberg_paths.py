@@ -15,7 +15,7 @@ from iceberg_rest import SCHEMA, Rest, append
 from test_catalog_copies import COPY, ask, restore_text
 from test_iceberg import FORBIDDEN, INVALID, ORDERS, VENDED, key_of, keys
 from test_old_disks import opened
-from test_upgrade import RELEASE_COMMIT, binaries_of
+from test_upgrade import binaries_of_0_4_0
 from wire import Wire
 
 rest = test_iceberg.rest
@@ -235,9 +235,9 @@ def test_compressed_metadata_is_registered_loaded_and_committed_to(rest, server,
 
 @pytest.mark.long
 def test_the_paths_of_tables_from_format_level_10_are_read_from_the_metadata():
-    """Only the last release still writes a catalog without paths."""
+    """Version 0.4.0 is the last that writes a catalog without paths."""
     with opened(old_disks.ARCHIVES / "level10.tar.xz") as (server, _, _):
-        server.binaries = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+        server.binaries = binaries_of_0_4_0()
         with Wire(server.start()) as wire:
             server.client().create_bucket(Bucket="lake")
             rest = Rest(wire, "lake")

@@ -1,4 +1,4 @@
-"""Disks below the format level of the last release are raised to that level when they are opened. old_cluster.py makes the cluster."""
+"""Disks below the format level of 0.4.0 are raised to that level when they are opened. old_cluster.py makes the cluster."""
 
 import contextlib
 import itertools

@@ -13,7 +13,8 @@ import pytest
 from bucketsd import BINARIES, Bucketsd, wait_until
 from deployment import Deployment
 from server_command import BODY, Server, give_urls
-from test_upgrade import RELEASE_COMMIT, binaries_of
+from test_old_disks import NEWEST_LEVEL
+from test_upgrade import binaries_of_0_4_0
 
 ALICE = ("alice", "her-password")
 
@@ -159,8 +160,8 @@ def test_a_cluster_file_of_the_operator_is_never_written():
 @pytest.mark.long
 @pytest.mark.alone
 @pytest.mark.seconds(300)
-def test_finishing_the_upgrade_replaces_the_secret_of_the_last_release():
-    release = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+def test_finishing_the_upgrade_replaces_the_secret_of_0_4_0():
+    release = binaries_of_0_4_0()
     with cluster(3) as nodes:
         for node in nodes:
             node.binaries = release
@@ -182,7 +183,7 @@ def test_finishing_the_upgrade_replaces_the_secret_of_the_last_release():
             assert done.returncode == 1 and "send the command to a node with disks" in done.stderr, done
             assert advice(gateway) == ["bucketsctl upgrade finish"]
         finished = json.loads(nodes[0].control("upgrade", "finish", "--yes", "--json", check=True).stdout)
-        assert finished == {"level": 12, "raised": False, "replacedSecret": True}
+        assert finished == {"level": NEWEST_LEVEL, "raised": False, "replacedSecret": True, "protectedSecrets": False}
         assert only_secret(nodes) != derived and advice(nodes[0]) == []
         assert nodes[0].info()["deploymentKey"]["number"] == 2
         assert "nothing to finish" in nodes[0].control("upgrade", "finish", check=True).stdout

@@ -8,9 +8,11 @@ import pytest
 from bucketsd import BINARIES, run, wait_until
 from errors import refused
 from generations import Backup
+from operator_shell import Shell
 from programs import program
 from server_command import ACCEPT_STORED_KEY, BODY, Server, give_urls
-from test_upgrade import RELEASE_COMMIT, RELEASE_LEVEL, binaries_of
+from test_old_disks import RAISED_LEVEL
+from test_upgrade import binaries_of_0_4_0
 
 DEFAULT = {ACCEPT_STORED_KEY: ""}
 OWN_KEY = {**DEFAULT, "MINIO_KMS_SECRET_KEY": "main:" + base64.b64encode(b"Z" * 32).decode()}
@@ -128,7 +130,7 @@ def test_a_stored_key_is_recognized_wherever_it_is_configured():
 
 
 def retire(nodes):
-    """Follows the advice of `info` in a deployment that has encrypted with its stored key."""
+    """Follows the advice of `info` in a deployment that has encrypted with its stored key. Returns what the command has said."""
     first, last = nodes[0], nodes[-1]
     restart(nodes, DEFAULT)
     put_encrypted(last, "meanwhile")
@@ -141,12 +143,14 @@ def retire(nodes):
     restart(nodes, OWN_KEY)
     assert last.has_encrypted() and concerns(last)
     assert "bucketsctl master-key retire-stored" in first.control("master-key", "drop-former", "--yes").stderr
-    assert "deployment key 2" in first.control("master-key", "retire-stored", "--yes", check=True).stdout
+    said = first.control("master-key", "retire-stored", "--yes", check=True).stdout
+    assert "deployment key 2" in said
     assert not list(first.directory.rglob("master.keys*"))
     wait_until(lambda: last.control("info").returncode == 0, 60, last.info)
     last.client().put_bucket_encryption(Bucket="kept", ServerSideEncryptionConfiguration=SSE_S3)
     restart(nodes, OWN_KEY)
     assert last.has_encrypted() and not concerns(last)
+    return said
 
 
 @pytest.mark.parametrize("folders", ["data", "disk{1...4}"])
@@ -154,7 +158,8 @@ def test_one_command_retires_the_stored_key(folders, tmp_path):
     with Server(folders) as node:
         node.start().store_encrypted()
         assert node.terminate() == 0 and salvages_plain_text(node, tmp_path / "before")
-        retire([node])
+        said = retire([node])
+        assert "the master key protects the stored secrets" in Shell(node).follow(said, "bucketsctl secret renew")
         assert node.terminate() == 0 and not salvages_plain_text(node, tmp_path / "after")
 
 
@@ -241,7 +246,7 @@ def test_nothing_is_copied_to_a_deployment_that_refuses_to_encrypt(tmp_path):
 @pytest.mark.long
 @pytest.mark.alone
 def test_an_upgrade_is_finished_only_after_the_stored_key_is_retired():
-    release = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+    release = binaries_of_0_4_0()
     with Server("data", **DEFAULT) as node:
         node.binaries = release
         s3 = node.start().client()
@@ -256,7 +261,7 @@ def test_an_upgrade_is_finished_only_after_the_stored_key_is_retired():
         node.client().put_object(Bucket="payroll", Key="new", Body=BODY)
         for more in ("--dry-run", "--yes"):
             assert "master key that lies in its data folders" in node.control("upgrade", "finish", more).stderr
-        assert concerns(node) and node.info()["level"] == RELEASE_LEVEL
+        assert concerns(node) and node.info()["level"] == RAISED_LEVEL
         retire([node])
 
         node.binaries = release
@@ -265,4 +270,4 @@ def test_an_upgrade_is_finished_only_after_the_stored_key_is_retired():
         node.binaries = BINARIES
         restart([node], OWN_KEY)
         node.control("upgrade", "finish", "--yes", check=True)
-        assert node.info()["level"] > RELEASE_LEVEL and "encrypt" not in node.control("upgrade").stdout
+        assert node.info()["level"] > RAISED_LEVEL and "encrypt" not in node.control("upgrade").stdout

@@ -1,8 +1,8 @@
 """A rolling upgrade: nodes of the previous format level and of this build work together in one deployment, in any order of restarts.
-Below the previous level, a node of this build waits, and names the step.
+Below the oldest level at which this build serves, a node waits, and names the step.
 
-The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release, which has the previous level)
-and BUCKETS_OLD_BINARIES (version 0.3.0) name folders with their bucketsd and bucketsctl.
+The older builds are made from the git history, unless BUCKETS_RELEASE_BINARIES (the last release, which has the previous level),
+BUCKETS_0_4_0_BINARIES and BUCKETS_OLD_BINARIES (version 0.3.0) name folders with their bucketsd and bucketsctl.
 """
 
 import datetime
@@ -28,12 +28,12 @@ from deployment import Deployment
 from old_cluster import make as make_cluster_archive
 from operator_shell import Shell
 from test_growing import check, fill
-from test_old_disks import are_lasting_keys_allowed, assert_contains, check_upgrade, opened
+from test_old_disks import RAISED_LEVEL, are_lasting_keys_allowed, assert_contains, check_upgrade, opened
 from test_openid_rights import issuer, section, token_of  # noqa: F401
 from test_raising import check_whole, file_states, old_cluster, why_not_ready
 from wire import Wire
 
-RELEASE_LEVEL, RELEASE_COMMIT = 11, "bd55ecf2"
+RELEASE_LEVEL, RELEASE_COMMIT = 12, "533e7d2a"
 OLD_LEVEL, OLD_COMMIT = 10, "b40172d8"
 SIGN_OUT, EMPTY_SHA256 = "/buckets/admin/v1/sign-out", hashlib.sha256().hexdigest()
 
@@ -59,6 +59,16 @@ def binaries_of(commit, variable):
 @pytest.fixture(scope="module")
 def release():
     return binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+
+
+def binaries_of_0_4_0():
+    """The release whose format level is RAISED_LEVEL."""
+    return binaries_of("bd55ecf2", "BUCKETS_0_4_0_BINARIES")
+
+
+@pytest.fixture(scope="module")
+def release_0_4_0():
+    return binaries_of_0_4_0()
 
 
 @pytest.fixture(scope="module")
@@ -225,7 +235,7 @@ def in_seconds(state):
 
 
 @pytest.mark.seconds(3600)
-@pytest.mark.parametrize(("level", "build"), [(OLD_LEVEL, "old_binaries"), (RELEASE_LEVEL, "release")])
+@pytest.mark.parametrize(("level", "build"), [(OLD_LEVEL, "old_binaries"), (RAISED_LEVEL, "release_0_4_0"), (RELEASE_LEVEL, "release")])
 def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, request, monkeypatch, tmp_path):
     backup = generations.Backup(tmp_path)
     with monkeypatch.context() as old:
@@ -235,18 +245,19 @@ def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, 
             tenant = generations.fill(node)
             backup.make(node, "--init")
             expected = [generations.seen(node), generations.seen(node, *tenant)]
-    # The fork's policy is a translation without its original, so it is shown as this build narrows it.
-    of_fork = expected[0]["fork"][0]
-    narrowed = of_fork["Policy"].replace('"aws:PrincipalAccount":["anonymous"],', "")
-    of_fork["Policy"] = narrowed.replace("translated from MinIO:", "written for MinIO:")
+    if level <= RAISED_LEVEL:
+        # The fork's policy is a translation without its original, so it is shown as this build narrows it.
+        of_fork = expected[0]["fork"][0]
+        narrowed = of_fork["Policy"].replace('"aws:PrincipalAccount":["anonymous"],', "")
+        of_fork["Policy"] = narrowed.replace("translated from MinIO:", "written for MinIO:")
 
     backup.check()
     with generations.running(generations.new_server()) as (node,):
         assert node.info()["level"] > RELEASE_LEVEL
         backup.restore(node)
         assert node.terminate() == 0
-        generations.assert_same(in_seconds(generations.seen(node.start())), expected[0])
-        generations.assert_same(in_seconds(generations.seen(node, *tenant)), expected[1])
+        generations.assert_same(in_seconds(generations.seen(node.start())), in_seconds(expected[0]))
+        generations.assert_same(in_seconds(generations.seen(node, *tenant)), in_seconds(expected[1]))
         node.control("verify", check=True)
         backup.make(node)
     assert len(backup.generations()) == 2
@@ -254,7 +265,7 @@ def test_a_backup_of_an_earlier_release_restores_and_is_continued(level, build, 
 
 
 @pytest.mark.seconds(3600)
-def test_a_new_node_among_nodes_before_the_last_release_waits_until_all_are_restarted(old_binaries, monkeypatch):
+def test_a_new_node_among_nodes_before_0_4_0_waits_until_all_are_restarted(old_binaries, monkeypatch):
     with monkeypatch.context() as old:
         old.setattr(bucketsd, "BINARIES", old_binaries)
         deployment = Deployment()
@@ -272,16 +283,16 @@ def test_a_new_node_among_nodes_before_the_last_release_waits_until_all_are_rest
             assert node.terminate() == 0
             node.binaries = BINARIES
         deployment.start().wait_whole()
-        assert first.info()["level"] == RELEASE_LEVEL
+        assert first.info()["level"] == RAISED_LEVEL
         check(first, bodies)
 
 
 @pytest.mark.seconds(3600)
-def test_a_new_node_among_nodes_of_the_last_release_waits_until_their_upgrade_is_finished(release):
+def test_a_new_node_among_nodes_of_0_4_0_waits_until_their_upgrade_is_finished(release_0_4_0):
     with old_cluster() as (cluster, written):
         first, second, last = cluster.nodes
         for node in cluster.nodes:
-            node.binaries = release
+            node.binaries = release_0_4_0
         cluster.start().wait_whole()
         assert last.terminate() == 0
         last.binaries, before = BINARIES, file_states(last)
@@ -299,26 +310,26 @@ def test_a_new_node_among_nodes_of_the_last_release_waits_until_their_upgrade_is
 
 
 @pytest.mark.seconds(3600)
-def test_the_last_release_recovers_old_disks_without_a_majority_and_runs_on_raised_disks(release):
+def test_0_4_0_recovers_old_disks_without_a_majority_and_runs_on_raised_disks(release_0_4_0):
     with opened(old_disks.ARCHIVES / "level9.tar.xz") as (node, written, _):
         for disk in node.disks[:2]:
             shutil.rmtree(disk)
         why = why_not_ready(node.spawn(), "start version 0.4.0")
         assert node.terminate() == 0
-        node.binaries = release
-        Shell(node.start(), PATH=f"{release}:{os.environ['PATH']}").follow(why, "bucketsctl recover", "0 1")
+        node.binaries = release_0_4_0
+        Shell(node.start(), PATH=f"{release_0_4_0}:{os.environ['PATH']}").follow(why, "bucketsctl recover", "0 1")
 
-        for binaries in (BINARIES, release):
+        for binaries in (BINARIES, release_0_4_0):
             assert node.terminate() == 0
             node.binaries = binaries
             s3 = node.start().client()
-            assert node.info()["level"] == RELEASE_LEVEL and not are_lasting_keys_allowed(node)
+            assert node.info()["level"] == RAISED_LEVEL and not are_lasting_keys_allowed(node)
             assert_contains(old_disks.as_json(old_disks.read_bucket(s3, "log-objects")), written["answers"]["buckets"]["log-objects"])
 
 
-def test_signing_out_and_lapsing_keys_begin_when_the_upgrade_is_finished(release, issuer, monkeypatch):  # noqa: F811
+def test_signing_out_and_lapsing_keys_begin_when_the_upgrade_is_finished(release_0_4_0, issuer, monkeypatch):  # noqa: F811
     with monkeypatch.context() as old:
-        old.setattr(bucketsd, "BINARIES", release)
+        old.setattr(bucketsd, "BINARIES", release_0_4_0)
         node = Bucketsd().configure(section(issuer)).format()
     root = kinds.Keys(node.access_key, node.secret_key)
 
@@ -352,11 +363,11 @@ def test_signing_out_and_lapsing_keys_begin_when_the_upgrade_is_finished(release
         node.start().client().create_bucket(Bucket=kinds.BUCKET)
         key, revoked = kinds.create_key(node, sign_in("anna")), sign_in("otto")
 
-        # A revocation holds before the upgrade is finished, and the last release still starts afterwards.
+        # A revocation holds before the upgrade is finished, and 0.4.0 still starts afterwards.
         restart(BINARIES, 0)
         node.control("key", "sso", "revoke", issuer.removeprefix("http://") + "/otto", check=True)
         assert works(key) and not works(revoked)
-        restart(release, 0)
+        restart(release_0_4_0, 0)
         assert works(key)
 
         restart(BINARIES, 40)
@@ -387,9 +398,9 @@ def test_the_script_for_old_disks_still_works(release, monkeypatch, tmp_path):
     check_upgrade(archive)
 
 
-def test_the_script_for_the_old_cluster_still_works(release, monkeypatch, tmp_path):
+def test_the_script_for_the_old_cluster_still_works(release_0_4_0, monkeypatch, tmp_path):
     with monkeypatch.context() as old:
-        old.setattr(bucketsd, "BINARIES", release)
+        old.setattr(bucketsd, "BINARIES", release_0_4_0)
         archive = make_cluster_archive(tmp_path)
     with old_cluster(archive) as (cluster, written):
         check_whole(cluster.start().nodes[0], written)

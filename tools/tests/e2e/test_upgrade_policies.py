@@ -8,7 +8,7 @@ from bucketsd import BINARIES
 from real_mc import Mc
 from server_command import Server
 from test_policy_meaning import add_user, on, policy, put_policy, unsigned
-from test_upgrade import RELEASE_COMMIT, binaries_of
+from test_upgrade import binaries_of_0_4_0
 from wire import Wire
 
 pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(3600)]
@@ -43,8 +43,8 @@ def restart(node, binaries):
     node.start()
 
 
-def test_the_policies_of_the_last_release_are_narrowed_at_once_and_root_can_mend_them(tmp_path):
-    release = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES")
+def test_the_policies_of_0_4_0_are_narrowed_at_once_and_root_can_mend_them(tmp_path):
+    release = binaries_of_0_4_0()
     with Server("data") as node:
         node.binaries = release
         root = node.start().client()

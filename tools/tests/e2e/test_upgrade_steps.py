@@ -15,9 +15,10 @@ from bucketsd import BINARIES, REPOSITORY, run, wait_until
 from programs import Service
 from real_mc import Mc
 from server_command import ACCEPT_STORED_KEY, BODY
+from test_old_disks import NEWEST_LEVEL, RAISED_LEVEL
 from test_policy_meaning import on, policy, put_policy, unsigned
 from test_secret_replacement import cluster, only_secret, restart
-from test_upgrade import RELEASE_COMMIT, RELEASE_LEVEL, binaries_of
+from test_upgrade import binaries_of_0_4_0
 from wire import Wire
 
 pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.seconds(3600)]
@@ -156,7 +157,7 @@ def restart_each(nodes, binaries, after_each=lambda: None):
 
 @pytest.mark.parametrize("count", [1, 3], ids=["one folder", "three nodes"])
 def test_applications_keep_working_if_the_steps_are_taken(count, tmp_path):
-    release, notified = binaries_of(RELEASE_COMMIT, "BUCKETS_RELEASE_BINARIES"), set()
+    release, notified = binaries_of_0_4_0(), set()
 
     class Hook(Service):
         def do_POST(self):
@@ -230,7 +231,7 @@ def test_applications_keep_working_if_the_steps_are_taken(count, tmp_path):
         follow(first, "bucketsctl key sso lapse never")
         assert "policy differs from its declaration" in first.control("info").stdout
         mc.piped(*quoted("mc anonymous set download").split()[1:], "it/mended-declared")
-        assert first.info()["level"] == RELEASE_LEVEL and left.create_link().returncode == 1
+        assert first.info()["level"] == RAISED_LEVEL and left.create_link().returncode == 1
 
         # The rest of the step for encryption.
         variables[quoted("MINIO_KMS_SECRET_KEY")] = OWN_KEY
@@ -245,7 +246,7 @@ def test_applications_keep_working_if_the_steps_are_taken(count, tmp_path):
         assert count == 1 or only_secret(nodes) != derived
         restart_each(nodes[:1], BINARIES, check_mended)
         info = first.info()
-        assert (info["level"], info["attention"]) == (RELEASE_LEVEL + 1, [])
+        assert (info["level"], info["attention"]) == (NEWEST_LEVEL, [])
         assert "work until they are removed" in first.control("key", "sso", "status", check=True).stdout
         first.client().put_bucket_encryption(Bucket="mended", ServerSideEncryptionConfiguration=SSE_S3)
         assert left.create_link().returncode == 0 and mended.create_link().returncode == 1

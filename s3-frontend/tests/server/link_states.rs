@@ -1,8 +1,8 @@
 //! Tests that a link shares only what its creator meant to share, and that its listed state is what visitors get.
 
-use crate::access::{identities, policy_of, put_policy, user, user_with};
+use crate::access::{account, identities, policy_of, put_policy, user, user_with};
 use crate::client::{Client, Request};
-use crate::fixture::Fixture;
+use crate::fixture::{ACCESS_KEY, Fixture};
 use crate::links::{
     create, create_following, expect_ended, link_at_first_site, list, path, revoke, send, statement,
     status_at, try_create, visit, with_files,
@@ -78,6 +78,22 @@ fn the_other_keys_of_a_user_list_and_revoke_a_link_without_its_url() {
         revoke(&mut narrow, &of_job).await.expect(404);
         revoke(&mut alice, &of_job).await.expect(204);
         expect_ended(&fixture, &of_job).await;
+    });
+}
+
+#[test]
+fn a_tenant_does_not_learn_the_key_of_another_account_that_started_the_session_of_a_link() {
+    with_files(Options::default(), |fixture, mut root| async move {
+        let (_, mut tenant) = account(&fixture, "tenant").await;
+        tenant.put("/theirs", "").await.expect(200);
+        tenant.put("/theirs/file", "").await.expect(200);
+        let keys = identities(&fixture, json!({ "assumeRoot": { "account": "tenant" } })).await;
+        let text = |field: &str| keys[field].as_str().unwrap().to_owned();
+        let mut session = fixture.client_of(&text("accessKey"), &text("secretKey")).await;
+        session.session_token = Some(text("sessionToken"));
+        session.post(LINKS_PATH, json!({ "bucket": "theirs", "key": "file" }).to_string()).await.expect(200);
+        assert_eq!(list(&mut tenant, "?all=true").await[0].access_key, None);
+        assert_eq!(list(&mut root, "?all=true").await[0].access_key.as_deref(), Some(ACCESS_KEY));
     });
 }
 

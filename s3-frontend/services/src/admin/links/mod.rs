@@ -13,7 +13,7 @@ use super::identity_change::{change, with_newest_records};
 use super::{AdminResult, Refused};
 use buckets_admin_api::{LinkInfo, Links};
 use buckets_identity::link::{self, Link};
-use buckets_identity::{Caller, get};
+use buckets_identity::{AccessKey, Caller, DEFAULT_ACCOUNT, get};
 use buckets_policy::{Action, Resource};
 use buckets_s3_core::protocol::s3::error::{Code, S3Result};
 use buckets_s3_core::server::call::Call;
@@ -78,7 +78,19 @@ pub(super) fn key_of(call: &Call<'_>, name: &str, link: &Link) -> Option<String>
 
 /// Like [`key_of`], but hides the keys of an account that the sender does not administer.
 pub(super) fn shown_key(call: &Call<'_>, name: &str, link: &Link) -> Option<String> {
-    call.is_admin_in(&link.account, Action::ListServiceAccounts).then(|| key_of(call, name, link))?
+    let is_administered = |account: &str| call.is_admin_in(account, Action::ListServiceAccounts);
+    if !is_administered(&link.account) {
+        return None;
+    }
+    let access_key = key_of(call, name, link)?;
+    if !link.is_of_session {
+        return Some(access_key);
+    }
+    // A key of another account can start a session of a role or of a root user. The root key in the configuration
+    // has no record.
+    let key = get::<AccessKey>(&call.access.callers.records(), &access_key);
+    let account = key.as_ref().map_or(DEFAULT_ACCOUNT, |key| key.account.as_str());
+    is_administered(account).then_some(access_key)
 }
 
 /// Whether an administrator who may perform `action` in their own account may also do so for `link`. That is the

@@ -127,6 +127,20 @@ fn users_and_tenants_see_only_their_own_ways() {
 }
 
 #[test]
+fn a_key_with_a_policy_does_not_learn_the_other_keys_of_its_user() {
+    with_bucket(|fixture, _| async move {
+        let mut alice = user(&fixture, "alice", &["readwrite"]).await;
+        let policy = policy_of([json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*" })]);
+        let key =
+            json!({ "user": "alice", "accessKey": "narrow", "secretKey": "secret-of-key", "policy": policy });
+        identities(&fixture, json!({ "addKey": key })).await;
+        assert_eq!(names(&list(&mut alice, "user=alice").await.0, WayKind::Key), ["alice", "narrow"]);
+        let mut narrow = fixture.client_of("narrow", "secret-of-key").await;
+        narrow.get(&format!("{WAYS_PATH}?user=alice")).await.expect(403);
+    });
+}
+
+#[test]
 fn the_report_of_a_bucket_names_the_keys_that_can_have_signed_urls() {
     with_bucket(|fixture, mut root| async move {
         let elsewhere = json!([{ "Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::other/*" }]);

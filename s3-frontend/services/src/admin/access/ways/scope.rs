@@ -74,7 +74,10 @@ impl Scope {
     }
 
     fn of_user(call: &Call<'_>, caller: &Caller, account: &str, name: &str) -> AdminResult<Scope> {
-        if caller.own_user() != Some(name) || caller.identity.account != account {
+        // The list names all keys of the user, which a key or session with a policy of its own may not know.
+        if caller.own_user() == Some(name) && caller.identity.account == account && !caller.is_limited() {
+            call.refuse_if_denied(Action::ListServiceAccounts)?;
+        } else {
             call.check_admin(Action::ListServiceAccounts)?;
             call.check_admin_in(account, Action::ListServiceAccounts)?;
         }

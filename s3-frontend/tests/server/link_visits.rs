@@ -137,6 +137,21 @@ fn the_url_of_the_next_page_names_no_hidden_file() {
 }
 
 #[test]
+fn skipping_a_large_closed_folder_loses_no_other_file() {
+    // Each folder has more hidden keys than the first request of a listing returns.
+    let hidden = (0..70).flat_map(|number| [format!("a/hr/{number:02}"), format!("b/{number:02}.secret")]);
+    let visible = ["a/hr0", "b/last", "c"];
+    let keys: Vec<String> =
+        hidden.chain(visible.map(str::to_owned)).map(|path| format!("team/{path}")).collect();
+    with_keys(&keys, |fixture, _| async move {
+        let link = link_despite(&fixture, &[deny_reading("team/a/hr/*"), deny_reading("*.secret")]).await;
+        assert_eq!(browse(&fixture, &link).await.0, visible);
+        assert_eq!(names_in(&get(&fixture, &format!("{link}?zip")).await.expect(200).body), visible);
+        assert!(browse(&fixture, &format!("{link}a/hr/")).await.0.is_empty());
+    });
+}
+
+#[test]
 fn a_folder_without_its_last_slash_is_redirected() {
     with_keys(&["team/a%20b/c", "team/both", "team/both/d"], |fixture, mut root| async move {
         let link = link_to(&mut root, "team/").await;

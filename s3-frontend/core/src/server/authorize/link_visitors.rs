@@ -125,6 +125,16 @@ impl Call<'_> {
         Err(Code::AccessDenied.with_message("The link would not work: you may read no file in this folder."))
     }
 
+    /// Whether some request through the link may be allowed to read an object in `folder`.
+    pub(in crate::server) fn may_read_in(&self, bucket: &BucketAccess, folder: &str) -> bool {
+        let action = Action::GetObject;
+        if bucket.has_acls() {
+            !self.ask_about(bucket, folder, action, Senders::Exact, None, denies_all)
+        } else {
+            !self.ask_about(bucket, folder, action, Senders::Exact, None, openings).is_empty()
+        }
+    }
+
     /// Whether some request through the link may be allowed `action`. `may_acl_allow` is false if the access
     /// control list is known not to allow the action.
     fn may_allow_some(&self, bucket: &BucketAccess, action: Action, may_acl_allow: bool) -> bool {

@@ -35,6 +35,8 @@ pub(in crate::server) struct Listing<'a> {
     listable: String,
     /// The subfolder whose remaining keys are left out.
     skipped: Option<String>,
+    /// Whether the last key that was examined is hidden because the link may not read its object.
+    is_last_unreadable: bool,
 }
 
 impl<'a> Listing<'a> {
@@ -64,6 +66,7 @@ impl<'a> Listing<'a> {
             folder,
             listable: folder.to_owned(),
             skipped: subfolder.map(str::to_owned),
+            is_last_unreadable: false,
         })
     }
 
@@ -102,6 +105,11 @@ impl<'a> Listing<'a> {
     }
 
     async fn fetch(&mut self, mut request: ListRequest) -> S3Result<()> {
+        if self.is_last_unreadable
+            && let Some(after) = &request.after
+        {
+            self.skip_closed_folder(after).await;
+        }
         if let (Some(skipped), Some(after)) = (&self.skipped, &mut request.after)
             && after.starts_with(skipped)
         {
@@ -118,7 +126,23 @@ impl<'a> Listing<'a> {
         Ok(())
     }
 
+    /// Skips the outermost folder of `key` in which the policies let the link read nothing, if there is such a
+    /// folder. Otherwise each request of a visitor would examine all keys of that folder.
+    async fn skip_closed_folder(&mut self, key: &str) {
+        let Some(path) = key.strip_prefix(self.folder) else { return };
+        let lengths = path.match_indices('/').map(|(slash, _)| slash + 1);
+        for length in std::iter::once(0).chain(lengths) {
+            let folder = &key[..self.folder.len() + length];
+            if !self.call.may_read_in(&self.bucket, folder) {
+                self.skipped = Some(folder.to_owned());
+                return;
+            }
+            self.call.env.yield_if_needed().await;
+        }
+    }
+
     async fn is_visible(&mut self, object: &ObjectSummary) -> S3Result<bool> {
+        self.is_last_unreadable = false;
         let key: &str = &object.key;
         let Some(path) = key.strip_prefix(self.folder) else { return Ok(false) };
         if self.skipped.as_ref().is_some_and(|skipped| key.starts_with(skipped)) || has_dot_segment(path) {
@@ -135,7 +159,9 @@ impl<'a> Listing<'a> {
             }
             subfolder.clone_into(&mut self.listable);
         }
-        self.call.is_allowed_on_listed(Action::GetObject, &self.bucket, object).await
+        let is_readable = self.call.is_allowed_on_listed(Action::GetObject, &self.bucket, object).await?;
+        self.is_last_unreadable = !is_readable;
+        Ok(is_readable)
     }
 }
 

@@ -18,6 +18,8 @@ pub struct Sealer {
     /// The condition that the deployment still uses `seal`, or the reason why this node cannot encrypt.
     condition: Result<IdentityChange, ObjectError>,
     is_used: Cell<bool>,
+    /// Whether the disks reveal the secrets that are encrypted now. See [`OpenedSecret::was_exposed`].
+    is_exposed: bool,
 }
 
 impl Sealer {
@@ -34,7 +36,9 @@ impl Sealer {
 
     fn encrypt_marked(&self, name: &str, secret: &str, was_exposed: bool) -> Bytes {
         self.is_used.set(true);
-        self.seal.encrypt(name, secret, was_exposed, self.store.core.env.random_id()).unwrap_or_default()
+        self.seal
+            .encrypt(name, secret, was_exposed || self.is_exposed, self.store.core.env.random_id())
+            .unwrap_or_default()
     }
 
     /// Re-encrypts a stored secret with the current key. Returns `None` if the secret already uses that key,
@@ -84,7 +88,9 @@ impl Store {
                 seal.can_encrypt().then_some(()).ok_or_else(missing)
             });
             let condition = usable.map(|()| Core::condition_of_seal(&state));
-            Sealer { store: self.clone(), seal, condition, is_used: Cell::new(false) }
+            let is_exposed =
+                state.sealed_key.as_deref().is_some_and(|key| core.keys.master.stored_key_opens(key));
+            Sealer { store: self.clone(), seal, condition, is_used: Cell::new(false), is_exposed }
         })
     }
 

@@ -128,7 +128,11 @@ def test_users_get_new_secrets_after_the_master_key_is_lost(tmp_path):
 
         declared.write_text(json.dumps({"buckets": {"declared": {}, "later": {}}}))
         node.arguments += ["--apply", declared]
-        restart(node, OTHER_KEY).client().head_bucket(Bucket="later")
+        # Without its record, a start cannot tell a new part of the declaration from a part that was removed.
+        with refused(404):
+            restart(node, OTHER_KEY).client().head_bucket(Bucket="later")
+        shell.follow(shell.wait_for("declar"), "bucketsctl apply", FILE=str(declared))
+        node.client().head_bucket(Bucket="later")
 
         # The lost key turns up.
         restart(node, {**NO_KEY, "BUCKETS_MASTER_KEYS": f"{'59' * 32}\n{'5a' * 32}"})

@@ -143,11 +143,12 @@ impl HashKey {
             return Ok(Some(HashKey::new(&key)));
         }
         call.store.check_seal()?;
-        if call.store.count_keys_set_aside() > 0 {
-            // The key was lost with the master key, so the declaration is recorded anew.
-            return Ok(None);
-        }
-        let why = "the record of the declaration was stored with another secret of the cluster file";
+        // Recording the declaration anew would bring back the declared users and keys that were removed.
+        let why = if call.store.count_keys_set_aside() > 0 {
+            "the record of the declaration was lost with the master key; apply changes with `bucketsctl apply FILE`"
+        } else {
+            "the record of the declaration was stored with another secret of the cluster file"
+        };
         Err(ObjectError::Conflict(why.to_owned()))
     }
 
@@ -156,12 +157,11 @@ impl HashKey {
         HashKey::find(call)?.ok_or(ObjectError::OperationAborted)
     }
 
-    /// Stores a new key in place of `lost`.
-    async fn create(call: &Call<'_>, lost: Option<Bytes>) -> Result<HashKey, ObjectError> {
+    async fn create(call: &Call<'_>) -> Result<HashKey, ObjectError> {
         let key = URL_SAFE_NO_PAD.encode([call.env.random_id(), call.env.random_id()].concat());
         let sealer = call.store.sealer().await;
         sealer
-            .commit(vec![replacement(KEY_RECORD.to_owned(), lost, sealer.encrypt(KEY_RECORD, &key))])
+            .commit(vec![replacement(KEY_RECORD.to_owned(), None, sealer.encrypt(KEY_RECORD, &key))])
             .await?;
         Ok(HashKey::new(&key))
     }
@@ -259,10 +259,9 @@ fn changes_of(history: Option<&History>, declared: &Forms) -> Option<Changes> {
 
 /// Fails with `OperationAborted` if another node changes the claim at the same time.
 async fn take_claim(call: &Call<'_>, claim: &str) -> Result<(), ObjectError> {
-    let stored = call.access.callers.records().get(KEY_RECORD).cloned();
     let key = match HashKey::find(call)? {
         Some(key) => key,
-        None => HashKey::create(call, stored).await?,
+        None => HashKey::create(call).await?,
     };
     let present = call.access.callers.records().get(CLAIM_RECORD).cloned();
     let next = key.claim_record(claim);

@@ -114,9 +114,10 @@ async fn run(shared: &Rc<Shared>, id: &str, active: &Active) {
         && let Some(record) = JobRecord::decode(&present)
         && record.shown.state == BatchState::Running
     {
-        if store.is_unconfirmed_site()
-            && record.may_be_from_backup(store.started_unix_ms().unwrap_or(u64::MAX))
-        {
+        let is_unconfirmed = store.is_unconfirmed_site()
+            && record.may_be_from_backup(store.started_unix_ms().unwrap_or(u64::MAX));
+        // Without the master key, this node cannot open the job's session.
+        if is_unconfirmed || store.check_seal().is_err() {
             active.note(id, false);
             shared.env.sleep(CHECK_INTERVAL).await;
             continue;

@@ -150,7 +150,8 @@ fn every_secret_survives_the_switch_although_commands_compete_and_nodes_crash() 
         assert!(exposed.contains(&"old".to_owned()) && exposed.contains(&link.name), "{exposed:?}");
         users.iter().for_each(|user| drop(send(&run, 1, (user, USER_SECRET), &read()).expect(200)));
 
-        let (name, present) = ("key/old".to_owned(), record(&run, "key/old"));
+        let name = "key/old".to_owned();
+        let present = record(&run, "key/old");
         let change = IdentityChange { name, present, next: former_record, needs_no_buckets_of: None };
         run.call_node(0, 0, async |store| store.change_identities(vec![change]).await).unwrap();
         send(&run, 0, ("old", USER_SECRET), &read()).expect_error(403, "InvalidAccessKeyId");
@@ -229,7 +230,8 @@ fn a_new_deployment_begins_with_the_key_and_a_node_without_it_recovers() {
     assert!(store(&run, 0).uses_encryption());
 
     for path in [REPLACE_DEPLOYMENT_KEY_PATH, REPLACE_SECRET_PATH] {
-        let (session, before) = (start_session(&run), record(&run, "key/old"));
+        let session = start_session(&run);
+        let before = record(&run, "key/old");
         send(&run, 1, ROOT, &Request::new("POST", path)).expect(200);
         assert_eq!(record(&run, "key/old") != before, path == REPLACE_DEPLOYMENT_KEY_PATH);
         send_in_session(&run, 0, &session, read()).expect_error(400, "InvalidToken");

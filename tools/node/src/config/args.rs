@@ -115,7 +115,7 @@ pub struct NodeArgs {
     #[arg(long, value_name = "URL")]
     pub public_url: Option<String>,
     /// File with the master keys for server-side encryption, one per line, 64 hexadecimal digits each; all of them can decrypt. Keep a
-    /// copy: encrypted objects are lost without it [default: master.keys next to the root credentials; with a cluster file, a key derived
+    /// copy: encrypted objects and the secret keys of users are lost without it [default: master.keys next to the root credentials; with a cluster file, a key derived
     /// from its secret]
     #[arg(long, value_name = "FILE")]
     pub master_keys: Option<PathBuf>,

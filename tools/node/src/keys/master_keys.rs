@@ -124,7 +124,7 @@ fn with_stored(key: &GivenKey, stored: Option<&Path>) -> Result<MasterKeys, Mast
     let given = Zeroizing::new(hex::encode(key.bytes.as_slice()));
     let Some(path) = stored else {
         tracing::info!(
-            "the master key is MINIO_KMS_SECRET_KEY: keep it, encrypted objects are lost without it"
+            "the master key is MINIO_KMS_SECRET_KEY: keep it, encrypted objects and the secret keys of users are lost without it"
         );
         return parse(&given, "MINIO_KMS_SECRET_KEY");
     };
@@ -159,7 +159,7 @@ pub(crate) fn load_own(
     };
     let path = path.display();
     tracing::info!(
-        "the master keys are in {path}: keep a copy elsewhere, encrypted objects are lost without them"
+        "the master keys are in {path}: keep a copy elsewhere, encrypted objects and the secret keys of users are lost without them"
     );
     Ok(Some(Arc::new(keys.beside_derived().into())))
 }

@@ -3,6 +3,8 @@ import { notifications } from "@mantine/notifications";
 import { useQuery } from "@tanstack/react-query";
 import { getLinksOf } from "../../admin/client";
 
+const COUNT_MS_MAX = 3000;
+
 /** The user or the access key that a change ends. */
 interface Subject {
   user?: string;
@@ -29,7 +31,9 @@ export function EndingLinks({ of }: { of: Subject }) {
 
 /** Runs `disable`, which has no dialog, and then says how many links have stopped working. */
 export async function disableWithLinks(subject: Subject, disable: () => Promise<unknown>): Promise<void> {
-  const links = await countLinks(subject);
+  // A slow count must not keep an administrator from ending access.
+  const late = new Promise<string>(resolve => setTimeout(resolve, COUNT_MS_MAX, ""));
+  const links = await Promise.race([countLinks(subject), late]);
   await disable();
   const name = subject.user ?? subject.key;
   if (links) notifications.show({ message: `This also stops ${links}, until ${name} is enabled again.` });

@@ -161,7 +161,7 @@ function Ways({ ways, showsBucket }: { ways: Way[]; showsBucket: boolean }) {
     .map(({ kind, name, bucket, reaches }) => (
       <Text key={`${kind}/${bucket}/${name}`} size="sm" style={{ overflowWrap: "anywhere" }}>
         <b>{showsBucket && bucket ? `${WAYS[kind]} of ${bucket}` : WAYS[kind]}</b>: {reaches}.
-        {kind === "session" && keys.length > 0 && ` These keys reach the bucket: ${keys.join(", ")}.`}
+        {kind === "session" && keys.length > 0 && ` These keys of the bucket's account reach it: ${keys.join(", ")}.`}
       </Text>
     ));
 }

@@ -86,7 +86,7 @@ fn write_text(out: &mut dyn Write, report: &AccessReport) -> io::Result<()> {
         writeln!(out, "{}", escape::line(&ways::summary(way)))?;
         if way.kind == WayKind::Session && !keys.is_empty() {
             let names = Vec::from_iter(keys.iter().map(|key| key.name.as_str())).join(", ");
-            writeln!(out, "  these keys reach the bucket: {}", escape::line(&names))?;
+            writeln!(out, "  these keys of the bucket's account reach the bucket: {}", escape::line(&names))?;
         }
     }
     report.notes.iter().try_for_each(|note| writeln!(out, "{note}"))

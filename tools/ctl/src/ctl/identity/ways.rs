@@ -3,14 +3,18 @@
 
 use super::{IdentityArgs, date};
 use crate::ctl::{CtlError, Output, bucket_name};
-use buckets_admin_api::{Way, WayKind, WayQuery};
+use buckets_admin_api::{Way, WayKind, WayQuery, Ways};
 use buckets_client::AdminClient;
 use buckets_tools_node::text::escape;
 use buckets_tools_node::verdict::Exit;
 use std::io::{self, Write};
+use std::sync::mpsc;
+use std::time::Duration;
 
 /// A message names at most this many ways that go on sending objects or their names elsewhere.
 const NAMED_MAX: usize = 10;
+/// How long ending a user or key waits for the count of what ends too.
+const COUNT_TIME_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct ListArgs {
@@ -42,7 +46,8 @@ pub(super) fn list(args: ListArgs, out: &mut Output<'_>) -> Result<Exit, CtlErro
                     .try_for_each(|way| write_way(out, way))?;
                 let mut others = all.ways.iter().filter(|way| !way.ends_with_subject).peekable();
                 if others.peek().is_some() {
-                    writeln!(out, "\nThese outlive {subject}, who may have made them:")?;
+                    writeln!(out)?;
+                    writeln!(out, "These outlive {subject}, who may have made them:")?;
                 }
                 others.try_for_each(|way| write_way(out, way))?;
             }
@@ -131,8 +136,8 @@ fn consequences(client: &AdminClient, subject: WayQuery<'_>, ending: Ending) -> 
         Mention::None => false,
     };
     let kinds: Vec<WayKind> = WayKind::ALL.iter().copied().filter(is_wanted).collect();
-    // Nothing may keep an administrator from ending access, so a failure only makes the message less exact.
-    let Ok(all) = client.ways(WayQuery { kinds: &kinds, ..subject }) else {
+    // Nothing may keep an administrator from ending access, so a failed or slow count only makes the message less exact.
+    let Some(all) = list_in_time(client, subject, kinds.clone()) else {
         return vec![format!(
             "the links and batch jobs of {name}, if there are any, have stopped working too"
         )];
@@ -160,4 +165,16 @@ fn consequences(client: &AdminClient, subject: WayQuery<'_>, ending: Ending) -> 
     }
     lines.extend(all.notes);
     lines
+}
+
+/// Returns the ways of `subject`, or `None` if listing them fails or takes longer than [`COUNT_TIME_MAX`].
+fn list_in_time(client: &AdminClient, subject: WayQuery<'_>, kinds: Vec<WayKind>) -> Option<Ways> {
+    let client = client.clone();
+    let names = [subject.account, subject.user, subject.key].map(|name| name.map(str::to_owned));
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || {
+        let [account, user, key] = names.each_ref().map(Option::as_deref);
+        sender.send(client.ways(WayQuery { account, user, key, bucket: None, kinds: &kinds }).ok()).ok()
+    });
+    receiver.recv_timeout(COUNT_TIME_MAX).ok()?
 }

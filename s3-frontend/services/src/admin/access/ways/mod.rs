@@ -73,7 +73,9 @@ pub(super) async fn list(
     let listing =
         Listing { call, scope, records: &records, notes: RefCell::default(), holders: RefCell::default() };
     let started = call.env.now();
-    let (mut found, mut examined, mut has_room) = (0, 0, true);
+    let mut found = 0;
+    let mut examined = 0;
+    let mut has_room = true;
     for &kind in WayKind::ALL.iter().filter(|kind| **kind >= first_kind && is_wanted(**kind)) {
         let first = if kind == first_kind { first_name } else { "" };
         for name in listing.names(kind, first).await? {

@@ -97,7 +97,7 @@ impl Listing<'_> {
     }
 
     pub(super) async fn link(&self, name: &str) -> S3Result<Option<Way>> {
-        let (call, scope) = (self.call, self.scope);
+        let Listing { call, scope, .. } = *self;
         let Some(link) = get::<Link>(self.records, name) else { return Ok(None) };
         let is_covered = match scope.bucket_name() {
             Some(only) => only == link.bucket,

@@ -9,7 +9,12 @@ impl Listing<'_> {
     pub(super) async fn tiers(&self) -> Vec<Way> {
         let may_see_addresses = self.may_in_deployment(Action::ListTier);
         let remotes = remotes::list_known(&self.call.store).await;
-        let tiers = remotes.into_iter().filter(|remote| remote.kind == RemoteKind::Tier).map(|tier| {
+        let tiers: Vec<_> = remotes.into_iter().filter(|remote| remote.kind == RemoteKind::Tier).collect();
+        if !tiers.is_empty() && !self.may(Action::GetPolicy) {
+            self.note(format!("The tiers are left out, because you are not allowed {}.", Action::GetPolicy));
+            return Vec::new();
+        }
+        let tiers = tiers.into_iter().map(|tier| {
             let location = if may_see_addresses { tier.location } else { None };
             let store = location.map_or_else(|| "a remote store".to_owned(), |location| location.to_string());
             let reaches =

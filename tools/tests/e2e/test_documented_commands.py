@@ -45,6 +45,8 @@ LEFT_OUT = {
     "bucketsctl restore": "needs a new deployment; test_backup.py runs it",
     "or with --generation ID": "needs a new deployment; test_guide.py restores one",
     "--generation 1f0c22ab": "needs the generations of a replaced server; test_backup_history.py removes them",
+    "pay/salaries.xls": "needs an audit log",
+    "bucketsctl secret replace": "needs `bucketsd server`; test_secret_replacement.py has such nodes",
     "night-job": "needs a stolen key; test_stolen_key.py follows that runbook",
     "-of-thief": "needs a stolen key; test_stolen_key.py follows that runbook",
     "$attack_began": "needs a stolen key; test_stolen_key.py follows that runbook",

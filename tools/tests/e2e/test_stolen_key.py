@@ -42,6 +42,11 @@ def steps():
     }
 
 
+def path_of_new_link(node, keys):
+    made = run("bucketsctl", "link", "create", "photos/untouched", "--endpoint", node.endpoint, environment=variables(*keys), check=True)
+    return made.stdout.strip().removeprefix(node.endpoint)
+
+
 def attack(node, stolen, store, url, tmp_path):
     """Returns the clients and the paths of URLs that the thief has prepared or learnt for the time after the end of the stolen key."""
 
@@ -49,7 +54,7 @@ def attack(node, stolen, store, url, tmp_path):
         done = run("bucketsctl", *arguments, "--json", "--endpoint", node.endpoint, environment=variables(*stolen), check=True)
         return json.loads(done.stdout)
 
-    s3, iam, paths = node.client(*stolen), iam_of(node.endpoint, *stolen), []
+    s3, iam = node.client(*stolen), iam_of(node.endpoint, *stolen)
     spare = keys_in(control("key", "add", "spare-of-thief", "--user", "shop"))
     user = keys_in(control("user", "add", "thief", "--policy", "readwrite"))
     policy = iam.create_policy(PolicyName="policy-of-thief", PolicyDocument=document(ALL))["Policy"]["Arn"]
@@ -68,9 +73,7 @@ def attack(node, stolen, store, url, tmp_path):
     sts = boto3.client("sts", "us-east-1", endpoint_url=node.endpoint, aws_access_key_id=stolen[0], aws_secret_access_key=stolen[1])
     session = sts.get_session_token()["Credentials"]
     of_session = node.client(session["AccessKeyId"], session["SecretAccessKey"], session_token=session["SessionToken"])
-    for keys in (stolen, spare, user):
-        made = run("bucketsctl", "link", "create", "photos/untouched", "--endpoint", node.endpoint, environment=variables(*keys), check=True)
-        paths.append(made.stdout.strip().removeprefix(node.endpoint))
+    paths = [path_of_new_link(node, keys) for keys in (stolen, spare, user)]
     paths += [link["path"] for link in control("link", "list", "--all") if link["path"]]
     paths.append(s3.generate_presigned_url("get_object", {"Bucket": "photos", "Key": "untouched"}).removeprefix(node.endpoint))
     return [s3, of_session, node.client(*spare), node.client(*user), client_of_role(node, user, role)], paths
@@ -88,8 +91,7 @@ def test_the_runbook_ends_the_access_of_a_thief_and_undoes_the_writes(tmp_path, 
             s3.put_object(Bucket="photos", Key=key, Body=key.encode())
         good, settings, began = contents(s3, "photos"), ask(node, "export"), moment()
         # The user's other key has a link, which the thief must not learn, and which outlives the runbook.
-        own = keys_in(ask(node, "key", "add", "day-job", "--user", "night-job"))
-        link = run("bucketsctl", "link", "create", "photos/untouched", "--endpoint", node.endpoint, environment=variables(*own), check=True)
+        link = path_of_new_link(node, keys_in(ask(node, "key", "add", "day-job", "--user", "night-job")))
         clients, paths = attack(node, stolen, store, url, tmp_path)
         assert [node.ask(path)[0] for path in paths] == [200] * len(paths)
         assert all(client.head_object(Bucket="photos", Key="untouched") for client in clients)
@@ -129,7 +131,7 @@ def test_the_runbook_ends_the_access_of_a_thief_and_undoes_the_writes(tmp_path, 
             with refused(403):
                 client.head_object(Bucket="photos", Key="untouched")
         assert {node.ask(path)[0] for path in paths} <= {403, 404}
-        assert node.ask(link.stdout.strip().removeprefix(node.endpoint))[0] == 200
+        assert node.ask(link)[0] == 200
         assert node.ask("/photos/untouched")[0] == 403 and not events and contents(store.client(), "photos") == {}
 
 

@@ -34,7 +34,8 @@ DELIVERING = {"batchJob", "accessLog", "replication", "notification", "tier", "s
 def new_server():
     server = Server("data")
     server.website_port = free_port()
-    return server.configure(f'[limits]\naccess_log_every = "1s"\n[websites]\nlisten = "127.0.0.1:{server.website_port}"\ndomains = ["localhost"]\n')
+    websites = f'[websites]\nlisten = "127.0.0.1:{server.website_port}"\ndomains = ["localhost"]\n'
+    return server.configure(f'[limits]\naccess_log_every = "1s"\n{websites}')
 
 
 def shell_of(node, keys=None):
@@ -117,7 +118,8 @@ class Scene:
         """The kinds through which a real request gets an object or its name. `suffix` is that of the buckets' names."""
         s3, name = node.client(), f"new-{time.time_ns()}"
         bucket = {kind: kind.lower() + suffix for kind in KINDS}
-        session = {"session_token": self.session["SessionToken"]}
+        fields = {"access_key": "AccessKeyId", "secret_key": "SecretAccessKey", "session_token": "SessionToken"}
+        session = {parameter: self.session[field] for parameter, field in fields.items()}
         other_site = self.node if node is self.peer else self.peer
         in_tier = set(names_in(self.store, "tier"))
 
@@ -137,7 +139,7 @@ class Scene:
         node.control("job", "resume", self.job)
         requests = {
             "key": lambda: reads(lambda: node.client(*self.spare), "key"),
-            "session": lambda: reads(lambda: node.client(self.session["AccessKeyId"], self.session["SecretAccessKey"], **session), "session"),
+            "session": lambda: reads(lambda: node.client(**session), "session"),
             # A link names no bucket, so it can only lead to a fork if it no longer leads to the source.
             "link": lambda: node.ask(self.link)[0] == 200 and not suffix,
             "role": lambda: reads(lambda: client_of_role(node, self.guest, self.role), "role"),

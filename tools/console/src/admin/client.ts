@@ -122,7 +122,7 @@ export const getAccessReport = (bucket?: string, from?: string) =>
 /** All links that the user or access key has made, and that have not expired. */
 export async function getLinksOf(subject: { user?: string; key?: string }): Promise<Way[]> {
   const all: Way[] = [];
-  for (let from: string | null = ""; from !== null; ) {
+  for (let from: string | null = ""; from !== null;) {
     const page: Ways = await call<Ways>("access/ways", { query: { ...subject, kinds: "link", from } });
     all.push(...page.ways);
     from = page.next;

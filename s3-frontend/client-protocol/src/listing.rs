@@ -50,6 +50,8 @@ pub struct Entry {
     pub user_metadata: Vec<(String, String)>,
     /// The object's tags, encoded as a query string, in a listing with metadata.
     pub user_tags: Option<String>,
+    /// Whether the entry has the element `Internal`, which MinIO lists with the metadata since May 2023.
+    pub has_internal: bool,
 }
 
 /// The position at which a page of a listing begins. Fields that the server does not use are empty.
@@ -293,6 +295,7 @@ impl Entry {
             }
             "ChecksumType" => self.checksum_type = unless_empty(),
             "UserTags" => self.user_tags = unless_empty(),
+            "Internal" => self.has_internal = true,
             _ => {}
         }
     }

@@ -44,11 +44,19 @@ pub(super) fn tagging(
     if found.header("x-amz-tagging-count").is_none_or(|count| count == "0") {
         return Ok(None);
     }
+    Ok(Some(("x-amz-tagging".to_owned(), fetch_tags(client, path, query)?)))
+}
+
+/// Sends GetObjectTagging, and returns the tags as the value of an `x-amz-tagging` header.
+pub(super) fn fetch_tags(
+    client: &AdminClient,
+    path: &str,
+    query: &[(&str, &str)],
+) -> Result<String, AdminClientError> {
     let mut query = query.to_vec();
     query.push(("tagging", ""));
     let document = client.send("GET", path, &query, b"")?;
-    let tags = tags(&document).ok_or_else(|| client.answer("its tags cannot be read".to_owned()))?;
-    Ok(Some(("x-amz-tagging".to_owned(), tags)))
+    tags(&document).ok_or_else(|| client.answer("its tags cannot be read".to_owned()))
 }
 
 /// Converts an XML tagging document to the value of an `x-amz-tagging` header. Returns `None` if the tags

@@ -1,6 +1,6 @@
 //! Lists the objects of a bucket and their versions, page by page.
 
-use super::object_attributes::Attributes;
+use super::object_attributes::{Attributes, TagsShown};
 use buckets_client::sigv4::escape_path;
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_client_protocol::listing::{self, Entry};
@@ -38,8 +38,15 @@ pub(super) struct Version {
 impl From<Entry> for Version {
     fn from(entry: Entry) -> Version {
         let headers = entry.user_metadata.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let attributes = (!entry.user_metadata.is_empty() || entry.user_tags.is_some())
-            .then(|| Attributes::new(headers, entry.user_tags.as_deref().unwrap_or_default()));
+        let tags_shown = match (&entry.user_tags, entry.has_internal) {
+            (Some(_), _) => TagsShown::All,
+            (None, true) => TagsShown::IfPermitted,
+            (None, false) => TagsShown::Unknown,
+        };
+        let attributes = (!entry.user_metadata.is_empty() || entry.user_tags.is_some()).then(|| Attributes {
+            tags_shown,
+            ..Attributes::new(headers, entry.user_tags.as_deref().unwrap_or_default())
+        });
         let Entry {
             key, version_id, is_latest, last_modified, size, etag, migrated_from, storage_class, ..
         } = entry;

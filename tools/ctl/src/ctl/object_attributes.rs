@@ -10,11 +10,23 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Attributes {
     pub(super) tags: BTreeMap<String, String>,
+    pub(super) tags_shown: TagsShown,
     pub(super) is_held: bool,
     /// The retention, even if it has ended.
     pub(super) retention: Option<Retention>,
     /// The value of `x-amz-server-side-encryption`, which decides whether the ETag is a hash of the body.
     pub(super) encryption: Option<String>,
+}
+
+/// Whether the tags that MinIO has listed for a version are all its tags.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum TagsShown {
+    #[default]
+    All,
+    /// The entry has no tags, and comes from a MinIO that lists tags to callers who may read them.
+    IfPermitted,
+    /// The entry has no tags, and may come from a MinIO before March 2023, which lists none.
+    Unknown,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,6 +55,7 @@ impl Attributes {
             tags.split('&').filter(|tag| !tag.is_empty()).map(|tag| tag.split_once('=').unwrap_or((tag, "")));
         Attributes {
             tags: pairs.map(|(name, value)| (text(name), text(value))).collect(),
+            tags_shown: TagsShown::All,
             is_held: header("x-amz-object-lock-legal-hold")
                 .is_some_and(|status| status.eq_ignore_ascii_case("ON")),
             retention: retention(),

@@ -244,6 +244,11 @@ impl SourceBucket {
         self.versioning().is_some()
     }
 
+    /// Returns whether the bucket's objects can have locks.
+    pub(in crate::ctl) fn has_object_lock(&self) -> bool {
+        self.bucket.object_lock
+    }
+
     /// Returns whether the source is known to be MinIO.
     pub(in crate::ctl) fn is_of_minio(&self) -> bool {
         self.targets.is_minio

@@ -1,6 +1,8 @@
 //! Compares the tags and locks of copies with those of their originals, and brings them up to date.
 //!
 //! What must hold:
+//! - Tags that a listing or a response lacks are unknown. A copy loses its tags only after the source has
+//!   answered a request for the tags themselves.
 //! - A lock is only extended. A lock that is longer at the destination is no difference.
 //! - No copy is locked in compliance mode for longer than one of the two sides has asked for.
 
@@ -11,9 +13,9 @@ use super::drive_reader::unreadable;
 use super::key_plan::Mode;
 use super::source::Source;
 use crate::ctl::configuration::SourceBucket;
-use crate::ctl::copy_headers::tagging;
+use crate::ctl::copy_headers::{fetch_tags, tagging};
 use crate::ctl::listing::Version;
-use crate::ctl::object_attributes::{Attributes, Retention};
+use crate::ctl::object_attributes::{Attributes, Retention, TagsShown};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_client::{AdminClientError, Response, S3Request};
@@ -61,11 +63,48 @@ impl<'a> Migration<'a> {
 
     /// Returns the attributes from the source's listing, if that listing is known to show them all.
     fn listed_attributes<'v>(&self, bucket: &SourceBucket, original: &'v Version) -> Option<&'v Attributes> {
-        if bucket.is_of_minio() || matches!(self.source, Source::Drives(_)) {
-            original.attributes.as_ref()
-        } else {
-            None
+        let listed = original.attributes.as_ref()?;
+        let is_complete = match listed.tags_shown {
+            _ if matches!(self.source, Source::Drives(_)) => true,
+            _ if !bucket.is_of_minio() => false,
+            TagsShown::All => true,
+            TagsShown::IfPermitted => self.are_tags_shown(bucket, original),
+            TagsShown::Unknown => false,
+        };
+        is_complete.then_some(listed)
+    }
+
+    /// Returns the tags and the lock that `original` has at the source.
+    fn attributes_there(
+        &self,
+        links: &mut Links<'a>,
+        bucket: &SourceBucket,
+        path: &str,
+        original: &Version,
+        copy: &Version,
+    ) -> Result<Attributes, AdminClientError> {
+        let listed = self.listed_attributes(bucket, original);
+        let there = match listed {
+            Some(listed) => listed.clone(),
+            None => {
+                self.check_locks_are_shown(bucket, original)?;
+                let found = links.source.head(path, original)?;
+                attributes_of(&found, links.source.tagging(path, original, &found)?)
+            }
+        };
+        let Source::Server(client) = self.source else { return Ok(there) };
+        if !there.tags.is_empty() || listed_tags(copy).next().is_none() {
+            return Ok(there);
         }
+        let tags = match fetch_tags(client, path, &original.query()) {
+            // The source does not support tags.
+            Err(AdminClientError::Refused { status: 501, .. }) => String::new(),
+            tags => tags?,
+        };
+        if listed.is_some() && !tags.is_empty() {
+            self.source_rights.note_hidden_tags(bucket);
+        }
+        Ok(Attributes { tags: Attributes::new(std::iter::empty(), &tags).tags, ..there })
     }
 
     /// Gives the copies in `here` the tags and locks of their originals, or in a comparison fails if they differ.
@@ -98,13 +137,7 @@ impl<'a> Migration<'a> {
         original: &Version,
         copy: &Version,
     ) -> Result<(), AdminClientError> {
-        let there = match self.listed_attributes(bucket, original) {
-            Some(listed) => listed.clone(),
-            None => {
-                let found = links.source.head(path, original)?;
-                attributes_of(&found, links.source.tagging(path, original, &found)?)
-            }
-        };
+        let there = self.attributes_there(links, bucket, path, original, copy)?;
         let query = copy.query();
         let mut here = copy.attributes.clone().unwrap_or_default();
         if is_locked(&there) || there.tags != here.tags {

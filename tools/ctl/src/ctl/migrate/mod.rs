@@ -38,6 +38,7 @@ mod read_back;
 mod records;
 mod removed_versions;
 mod source;
+mod source_rights;
 mod space;
 mod summary;
 mod trailer;
@@ -59,6 +60,7 @@ use comparison::{Comparison, Problems};
 use identity::ServerIdentity;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use source::Source;
+use source_rights::SourceRights;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -96,6 +98,7 @@ struct Migration<'a> {
     is_stopped: Arc<AtomicBool>,
     /// The identity of the source, once a source that is a server has answered.
     server_identity: OnceLock<ServerIdentity>,
+    source_rights: SourceRights,
     tally: Tally,
     search: SearchTally,
     comparison: Comparison,
@@ -204,6 +207,7 @@ impl<'a> Migration<'a> {
             parallel: args.parallel,
             is_stopped: Arc::default(),
             server_identity: OnceLock::new(),
+            source_rights: SourceRights::default(),
             tally: Tally::default(),
             search: SearchTally::default(),
             comparison: Comparison::default(),

@@ -48,6 +48,9 @@ fn an_owner_enables_only_what_the_owner_has_disabled() {
             assert_eq!(works(&fixture).await, is_administrator, "{statements}");
             if !is_administrator {
                 assert!(reply.expect_error(403, "AccessDenied").text().contains("only an administrator"));
+                // Otherwise the owner could create the key again with the same secret.
+                let removal = [("AccessKeyId", "job"), ("SelfService", "true")];
+                owner.query("iam", "DeleteAccessKey", &removal).await.expect_error(403, "AccessDenied");
             }
             identities(&fixture, enable(true)).await;
             assert!(works(&fixture).await);

@@ -149,6 +149,9 @@ fn the_report_of_a_bucket_names_the_keys_that_can_have_signed_urls() {
             user(&fixture, name, &["readonly"]).await;
         }
         identities(&fixture, json!({ "enableUser": { "name": "disabled", "isEnabled": false } })).await;
+        let check =
+            json!({ "check": { "user": "disabled", "action": "s3:GetObject", "resource": "bucket/key" } });
+        assert_eq!(identities(&fixture, check).await["answer"], "no");
         let ways = report(&mut root, &format!("{BUCKET_ACCESS_PATH}?bucket=bucket")).await.ways;
         let found = Vec::from_iter(ways.iter().map(|way| (way.kind, way.name.as_str())));
         assert_eq!(found, [(WayKind::Key, "reader"), (WayKind::Session, "")]);

@@ -101,9 +101,8 @@ def test_an_existing_deployment_switches_as_info_advises_and_names_the_older_sec
 
         older = shell.follow(said, "bucketsctl access secrets")
         assert alice[0] in older and bob[0] not in older
-        (name,) = (name for kind, name in listed(node, "exposed") if kind == "link")
-        shell.follow(older, "bucketsctl key secret", alice[0])
-        shell.follow(older, "bucketsctl link revoke", name)
+        shell.follow(older, "bucketsctl link revoke")
+        shell.follow(older, "bucketsctl key secret")
         assert listed(node, "exposed") == set()
         with refused(503):
             reads(restart(node, NO_KEY), *bob)

@@ -8,7 +8,7 @@ use super::identity_change::ChangeError;
 use super::links::state::status_of;
 use super::permissions::OF_ACCOUNTS;
 use super::{AdminResult, missing};
-use buckets_admin_api::{AccessCheck, AccessQuestion, LinkState, PolicyDraft, Simulation};
+use buckets_admin_api::{AccessAnswer, AccessCheck, AccessQuestion, LinkState, PolicyDraft, Simulation};
 use buckets_identity::link::{self, is_folder};
 use buckets_identity::{Caller, Holder, IdentityError, User, get_of_account};
 use buckets_policy::{Action, ConditionKey, Document, PolicyKind, Resource, ResourceType};
@@ -70,6 +70,11 @@ pub(super) async fn check(
     account: &str,
     question: &AccessQuestion,
 ) -> AdminResult<AccessCheck> {
+    let user = get_of_account::<User>(&call.access.callers.records(), account, &question.user);
+    if question.draft.is_none() && user.is_some_and(|user| user.is_disabled) {
+        let reason = "the user is disabled".to_owned();
+        return Ok(AccessCheck { answer: AccessAnswer::No, is_allowed: false, reason, cases: Vec::new() });
+    }
     let Resolved { caller, action, bucket, key, access, values } = resolve(call, account, question).await?;
     let asked = call.as_sent_by(caller);
     let asked = asked.with_values(&values);

@@ -256,7 +256,7 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
             let key = check_key(call, action, &records, &access_key)?;
             change(call, |edit| {
                 edit.check_key_owner(&access_key, &key)?;
-                edit.delete_key(&access_key)
+                key_state::remove(call, edit, &access_key)
             })
             .await?;
         }

@@ -4,6 +4,7 @@
 use super::backup::records::secret_of;
 use super::identity_change::with_newest_records;
 use super::{AdminResult, Refused, check_deployment};
+use crate::terminal_text::shell_word;
 use buckets_admin_api::{StoredSecret, StoredSecrets};
 use buckets_engine::api::SealState;
 use buckets_engine::object::sealer::OpenedSecret;
@@ -79,6 +80,10 @@ fn describe(
         name: name.to_owned(),
         account: account
             .map(|id| get::<Account>(records, id).map_or_else(|| id.to_owned(), |account| account.name)),
-        command: format!("bucketsctl {command}"),
+        command: if matches!(kind, "access key" | "link") {
+            format!("bucketsctl {command} {}", shell_word(name))
+        } else {
+            format!("bucketsctl {command}")
+        },
     }
 }

@@ -53,7 +53,8 @@ fn renew(server: ServerArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
         0 => writeln!(
             out,
             "no secret key had to be re-encrypted: either there are none, or the nodes still use the old secret; only remove it if their \
-             logs say that they use the new one"
+             logs say that they use the new one. No master key protects the secret keys: see \"Secret keys of users\" in \
+             docs/reference/encryption.md"
         ),
         keys => writeln!(out, "re-encrypted {keys} secret keys; the old secret can be removed now"),
     })

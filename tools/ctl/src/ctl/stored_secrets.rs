@@ -16,7 +16,8 @@ fn write_text(out: &mut dyn Write, secrets: &StoredSecrets) -> io::Result<()> {
     if !secrets.is_protected {
         writeln!(
             out,
-            "no master key protects the stored secrets: the cluster file decrypts them, or any disk if the deployment has no such file"
+            "no master key protects the stored secrets, so none are listed: with `bucketsd server` or without a cluster file, each disk reveals \
+             all of them; to protect them, see \"Secret keys of users\" in docs/reference/encryption.md"
         )?;
     } else if secrets.exposed.is_empty() {
         writeln!(out, "the master key has protected each stored secret from its beginning")?;

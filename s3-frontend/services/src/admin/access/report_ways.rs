@@ -113,7 +113,9 @@ async fn add_link(
     page.examined += 1;
     let creator = match link_creator::load(call, name, &link, call.context.unix_ms) {
         Err(error) if error.code == Code::AccessDenied => return Ok(()),
-        loaded => Rc::new(loaded?),
+        // The error for a link's visitors does not name its cause.
+        Err(error) => return Err(call.store.check_seal().err().map_or(error, Into::into)),
+        Ok(creator) => Rc::new(creator),
     };
     let grants = call.as_sent_by(Some(creator)).reach_by_link(bucket).await;
     if !grants.is_empty() {

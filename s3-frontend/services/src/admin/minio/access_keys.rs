@@ -358,7 +358,7 @@ pub(super) async fn remove(call: &Call<'_>) -> MinioResult {
     Owner::from_key(&key).check_change(call, Action::RemoveServiceAccount)?;
     change(call, |edit| {
         edit.check_key_owner(access_key, &key)?;
-        edit.delete_key(access_key)
+        key_state::remove(call, edit, access_key)
     })
     .await?;
     Ok(Answer::NoContent)

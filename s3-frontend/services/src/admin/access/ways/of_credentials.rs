@@ -89,11 +89,13 @@ impl Listing<'_> {
             }
         };
         let key = subject.and_then(|subject| subject.single_key()).unwrap_or("ACCESS_KEY");
+        let end_command = if self.call.options.root_key.load().access_key == key {
+            "# see \"Change the root keys\" in docs/reference/credentials.md".to_owned()
+        } else {
+            command("bucketsctl key secret", key)
+        };
         let reaches = format!("they are not stored, so they cannot be listed; {signers}");
-        Way {
-            ends_with_subject: subject.is_some(),
-            ..Way::new(WayKind::Session, "", reaches, command("bucketsctl key secret", key))
-        }
+        Way { ends_with_subject: subject.is_some(), ..Way::new(WayKind::Session, "", reaches, end_command) }
     }
 
     pub(super) async fn link(&self, name: &str) -> S3Result<Option<Way>> {

@@ -62,7 +62,7 @@ pub(super) async fn delete(iam: &Iam<'_>) -> QueryResult<()> {
     let (access_key, key) = own_key(iam)?;
     iam.change(|edit| {
         edit.check_key_owner(access_key, &key)?;
-        edit.delete_key(access_key)
+        key_state::remove(iam.call, edit, access_key)
     })
     .await
 }

@@ -1201,7 +1201,7 @@ fn every_request_survives() {
         numbers(requests.iter().filter(|request| is_chosen(request)).map(encode_request), at)
     };
     let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69];
-    assert_eq!(tags(|_| true, 2), first_to_without(71, &unused));
+    assert_eq!(tags(|_| true, 2), first_to_without(72, &unused));
     assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(61, &[56, 57, 58]));
     assert_eq!(tags(|one| matches!(one, Request::Root(_)), 3), first_to(22));
     let changes = tags(|one| matches!(one, Request::Root(RootOp::ChangeTopology(_))), 4);

@@ -21,7 +21,7 @@ from test_migrate_last_writes import tag
 
 @pytest.fixture(scope="module")
 def sides(tmp_path_factory):
-    with run_minio(program("minio"), tmp_path_factory.mktemp("minio"), flags=["--no-compat"]) as (url, _), Server("data") as node:
+    with run_minio(program("minio"), tmp_path_factory.mktemp("minio")) as (url, _), Server("data") as node:
         yield types.SimpleNamespace(url=url, node=node.start(), theirs=client_of(url), ours=node.client())
 
 

@@ -167,7 +167,8 @@ fn keys_follow_the_directory_and_outlast_its_errors() {
             assert_eq!(may(&fixture, &key).await, expected);
         }
         let enable = json!({ "enableKey": { "accessKey": key.access, "isEnabled": true } });
-        ask(&fixture, &session(&fixture, LDAP, "any").await, enable).await.expect(204);
+        ask(&fixture, &session(&fixture, LDAP, "any").await, enable.clone()).await.expect(403);
+        identities(&fixture, enable).await;
         assert_eq!(may(&fixture, &key).await, "write");
     });
 }

@@ -112,7 +112,11 @@ fn users_and_tenants_see_only_their_own_ways() {
             (names(&of_tenant, WayKind::Role), names(&of_tenant, WayKind::Key).len()),
             (vec!["of-tenant"], 1)
         );
-        assert_eq!(list(&mut root, "account=tenant").await.0, of_tenant);
+        let (of_operator, _) = list(&mut root, "account=tenant").await;
+        for kind in WayKind::ALL {
+            assert_eq!(names(&of_operator, *kind), names(&of_tenant, *kind));
+        }
+        assert!(of_operator.ways[0].reaches.contains(&format!("of the account tenant ({id})")));
 
         let notes = report(&mut root, PUBLIC_ACCESS_PATH).await.notes.join("\n");
         assert!(

@@ -25,6 +25,11 @@ impl Listing<'_> {
     }
 
     pub(super) fn sites(&self) -> Vec<Way> {
+        // Sites copy neither forks nor gateway buckets.
+        let settings = self.scope.bucket.as_ref().map(|bucket| &bucket.access.info.settings);
+        if settings.is_some_and(|settings| !settings.lower().is_empty() || settings.gateway().is_some()) {
+            return Vec::new();
+        }
         let others = sites::other_sites(self.call);
         if !others.is_empty() && !self.may_in_deployment(Action::SiteReplicationInfo) {
             self.note(format!(

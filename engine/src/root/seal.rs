@@ -63,7 +63,7 @@ impl Core {
         }
     }
 
-    /// Returns the condition for a change that stores a secret which [`Core::seal_of`] `state` has encrypted.
+    /// Returns the condition for storing a secret that was encrypted with the keys of `state`.
     pub(crate) fn condition_of_seal(state: &RootState) -> IdentityChange {
         let present = state.identities.get(RECORD).cloned();
         IdentityChange { name: RECORD.to_owned(), next: present.clone(), present, needs_no_buckets_of: None }

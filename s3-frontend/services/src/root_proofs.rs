@@ -54,7 +54,7 @@ pub(crate) fn hardened_session(shared: &Shared, session: &Session) -> Option<Ses
     Some(Session { root_secret: None, root_proof, ..session.clone() })
 }
 
-/// Returns a token of the same session with a hardened proof, or `None` like [`hardened_session`].
+/// Returns a token of the same session with a hardened proof. Returns `None` if [`hardened_session`] does.
 fn hardened_token(shared: &Shared, token: &str) -> Option<String> {
     let key = shared.access.callers.session_key()?;
     let session = hardened_session(shared, &key.open(token)?)?;

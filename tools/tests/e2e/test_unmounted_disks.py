@@ -76,6 +76,16 @@ def test_an_emptied_disk_is_formatted_also_if_nothing_can_be_remembered():
             (node.disk / "data").rename(node.disk / f"former{number}")
 
 
+def test_a_folder_that_fstab_binds_onto_itself_is_mounted():
+    with Machine() as node:
+        node.declare_in_fstab()
+        node.mounts += f" && mount --bind {node.point} {node.point}"
+        (node.directory / "fstab").write_text(f"{node.disk} {node.point} none bind,nosuid 0 0\n")
+        node.refused("bucketsd", *node.command())
+        (node.directory / "fstab").write_text(f"{node.point} {node.point} none bind,nosuid 0 0\n")
+        assert node.start().buckets() == []
+
+
 def test_no_program_formats_a_mount_point_of_fstab():
     with Machine() as node:
         node.declare_in_fstab()

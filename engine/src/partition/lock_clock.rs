@@ -12,8 +12,9 @@
 //! - Downtime cannot be told apart from a wall clock that jumped ahead. So the lock clock does not skip
 //!   downtime, and has to catch up before it reaches an explicit date.
 //! - A duration may end before the lock clock has caught up, once the partition has had a leader for the
-//!   whole duration. The *running time* measures this: it is the lock clock minus the time that it gained by
-//!   catching up. A write stores its *lag*, which is how far the running time was behind the write's date.
+//!   whole duration. The days of a lifecycle rule never end before that. The *running time* measures this:
+//!   it is the lock clock minus the time that it gained by catching up. A write stores its *lag*, which is how
+//!   far the running time was behind the write's date.
 //!   See [`super::write_lags`] and [`super::lock`].
 //! - The stored clock may be behind the clock in memory, which only makes locks last longer.
 
@@ -49,7 +50,7 @@ const LAG_MIN_DIVISOR: u64 = 24;
 
 /// The wall clock has jumped if it shifts by at least this many milliseconds against the monotonic clock
 /// between two readings.
-pub(super) const JUMP_MS: u64 = 60_000;
+const JUMP_MS: u64 = 60_000;
 
 /// The beginning of 2025. A clock that shows an earlier time is wrong, as happens when a machine without a
 /// clock battery starts.
@@ -118,11 +119,6 @@ pub(super) struct Times {
     pub(super) wall: u64,
     lock: u64,
     running: u64,
-    /// The date that a write gets: the later of the wall clock and [`least_unix_ms`].
-    pub(super) date: u64,
-    /// How far `date` is ahead of the monotonic clock. The value is constant while time passes normally, so
-    /// an increase shows that `date` has jumped ahead.
-    pub(super) date_ahead_ms: u64,
     /// The time against which expirations are checked: the earlier of the lock clock and the wall clock, or
     /// the wall clock if that is known to be correct. After a long downtime, the lock clock stays behind for
     /// months. The portion of this lag that a steady wall clock has confirmed is added to the lock clock,
@@ -135,20 +131,11 @@ impl Times {
         let clock = read(core, lead, group).await?;
         let now = core.env.now();
         let wall = core.wall_unix_ms();
-        let date = clock.map_or(wall, |clock| clock.confirmed_unix_ms_at(now).max(wall));
-        let date_ahead_ms = date.saturating_sub(now.0 / 1_000_000);
         let Some(clock) = clock else {
-            return Ok(Times { wall, lock: wall, running: wall, date, date_ahead_ms, expiry: wall });
+            return Ok(Times { wall, lock: wall, running: wall, expiry: wall });
         };
         let expiry = if is_wall_clock_right(core) { wall } else { clock.confirmed_unix_ms_at(now).min(wall) };
-        Ok(Times {
-            wall,
-            lock: clock.unix_ms_at(now),
-            running: clock.running_ms_at(now),
-            date,
-            date_ahead_ms,
-            expiry,
-        })
+        Ok(Times { wall, lock: clock.unix_ms_at(now), running: clock.running_ms_at(now), expiry })
     }
 
     /// Returns these times capped at `unix_ms`, so that nothing that is due later can expire.
@@ -163,6 +150,11 @@ impl Times {
             0 => 0,
             _ => written_unix_ms.saturating_sub(self.running),
         }
+    }
+
+    /// Like [`Times::lag_ms`], but also counts the lag that the lock clock has caught up.
+    pub(super) fn running_lag_ms(self, core: &Core, written_unix_ms: u64) -> u64 {
+        behind_ms(core, self.running, written_unix_ms)
     }
 
     /// Returns the time that is compared with the end of a retention. `lag_ms` is the lag stored when the
@@ -215,7 +207,6 @@ pub(crate) fn maintain_lock_clocks(core: &Rc<Core>) {
             clocks.usual_ahead_ms.set(wall_ahead_ms(core));
         }
         clocks.write_lags.borrow_mut().retain(|group, lags| core.host.leader_term(*group) == Some(lags.term));
-        clocks.jumps.borrow_mut().retain(|group, jumps| core.host.leader_term(*group) == Some(jumps.term));
         // While the disks are idle, the interval between two stores of the clocks doubles, up to a day. So a
         // crash loses at most half of the time since the node started.
         let pause = stored_at.since(core.started).min(Duration::from_millis(core.options.day_ms));

@@ -277,6 +277,29 @@ fn a_write_before_the_clock_is_set_keeps_its_days_through_restarts() {
     });
 }
 
+/// No node sees the clock jump, so the correction looks like downtime.
+#[test]
+fn a_write_keeps_its_days_if_the_clock_is_set_while_the_node_is_stopped() {
+    sweep(0..2, |seed| {
+        let mut machine = with_rules(seed, vec![expires_after("", 20)]);
+        if seed == 1 {
+            // The lock clock catches up on this downtime before the write.
+            machine.shut_down_for(DAY * 3);
+            (0..30).for_each(|_| machine.stay_on(DAY));
+            assert!(machine.run(async |store| store.lock_clock_lag().await) < HOUR);
+        }
+        machine.put("before");
+        machine.shut_down_for(DAY * 100);
+        machine.put("after");
+        for day in 1..20 {
+            machine.stay_on(DAY);
+            assert!(machine.exists("before", None) && machine.exists("after", None), "day {day}");
+        }
+        (0..3).for_each(|_| machine.stay_on(DAY));
+        assert!(!machine.exists("before", None) && !machine.exists("after", None));
+    });
+}
+
 #[test]
 fn earlier_downtime_delays_explicit_dates_but_no_default_retention() {
     sweep(0..2, |seed| {

@@ -33,6 +33,19 @@ fn field(line: &str, at: usize) -> &str {
 }
 
 #[test]
+fn by_default_a_line_is_stored_within_seconds() {
+    with_options(0, Options::default(), |fixture| async move {
+        let mut root = fixture.client().await;
+        root.put("/photos", "").await.expect(200);
+        root.put("/logs", "").await.expect(200);
+        root.put("/photos?logging", to_bucket("logs")).await.expect(200);
+        root.put("/photos/cat", "x").await.expect(200);
+        fixture.env.sleep(Duration::from_secs(6)).await;
+        assert!(logs(&fixture).await.concat().iter().any(|line| line.contains("REST.PUT.OBJECT cat")));
+    });
+}
+
+#[test]
 fn the_requests_of_a_bucket_are_logged_in_another_one() {
     let limits = Limits { access_log_every: EVERY, ..Limits::default() };
     with_options(0, Options { limits, ..Options::default() }, |fixture| async move {

@@ -331,7 +331,7 @@ impl Default for Limits {
             body_grace: Duration::from_secs(60),
             linger_timeout: Duration::from_secs(2),
             batch_step: Duration::from_secs(1),
-            access_log_every: Duration::from_secs(300),
+            access_log_every: Duration::from_secs(5),
             last_uses_every: Duration::from_secs(3600),
         }
     }

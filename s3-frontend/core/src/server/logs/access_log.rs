@@ -164,7 +164,7 @@ pub fn add(shared: &Shared, bucket: &BucketInfo, ended: &Ended<'_>) {
     }
 }
 
-/// Starts the worker that writes buffered lines every few minutes, or earlier if there are many.
+/// Starts the worker that writes buffered lines every few seconds, or earlier if there are many.
 pub(in crate::server) fn write_logs(shared: &Rc<Shared>) {
     shared.start_worker("access logs", Next::at_once(), async |shared| {
         if shared.access_log.is_due(shared.env.now(), shared.options.limits.access_log_every) {
@@ -425,6 +425,7 @@ mod tests {
     use crate::protocol::s3::error::S3Error;
     use crate::protocol::s3::names::Resource;
     use crate::protocol::s3::route::route;
+    use crate::server::telemetry::log_lines::PooledLogLines;
     use crate::server::call::AuditNotes;
     use crate::server::logs::audit;
     use crate::server::response::RequestContext;
@@ -559,15 +560,17 @@ mod tests {
         let every = Duration::from_secs(300);
         let of = (BucketId::from_bytes([1; 16]), 1);
         let now = Instant(5);
-        assert!(!log.is_due(now.after(every), every));
-        assert!(
-            log.push(of, b"a\n", Rank::Served, now)
-                && log.push(of, b"b\n", Rank::Served, now.after(every / 2))
-        );
-        assert!(!log.is_due(now.after(every / 2), every) && log.is_due(now.after(every), every));
-        assert_eq!(log.take(), [(of, b"a\nb\n".to_vec())].into());
-        assert!(!log.is_due(now.after(2 * every), every));
-        assert!(log.push(of, &vec![b'x'; EARLY_BYTES], Rank::Served, now) && log.is_due(now, every));
+        let pool = PooledLogLines::default();
+        let due = |at| pool.exchange(log.lines.take(), at, every).by_bucket;
+        assert!(due(now.after(every)).is_empty());
+        assert!(log.push(of, b"a\n", Rank::Served, now));
+        assert!(log.push(of, b"b\n", Rank::Served, now.after(every / 2)));
+        assert!(due(now.after(every / 2)).is_empty());
+        assert_eq!(due(now.after(every)), [(of, b"a\nb\n".to_vec())].into());
+        assert!(due(now.after(2 * every)).is_empty());
+        let many = vec![b'x'; EARLY_BYTES];
+        assert!(log.push(of, &many, Rank::Served, now) && !due(now).is_empty());
+        assert!(log.push(of, &many, Rank::Served, now));
         assert!(!log.push(of, &vec![b'x'; BUCKET_BYTES_MAX], Rank::Served, now));
         assert!(log.push((BucketId::from_bytes([2; 16]), 1), b"c\n", Rank::Served, now));
     }

@@ -46,7 +46,7 @@ pub enum ObjectError {
     /// would encrypt with a key that the disks reveal.
     #[error(
         "the master key is not configured, or lies in a data folder: set MINIO_KMS_SECRET_KEY or BUCKETS_MASTER_KEYS, or accept the \
-         stored key with --accept-stored-master-key"
+         stored key with --accept-stored-master-key; if the master key was replaced, put the former key back instead"
     )]
     NoMasterKey,
     /// The key service does not have the key that the client named, or denies access to it.

@@ -368,8 +368,9 @@ impl Core {
             ));
         }
         let keys = KeyRecord::parse(&present).and_then(|record| record.open(&masters));
-        let refusal = "the master keys of the nodes do not decrypt the deployment's key: put the former key back on all nodes, \
-                       beside the new key, and run this command; then remove the former key, and run the command again";
+        let refusal = "the master keys of the nodes do not decrypt the deployment's key: put the former key back in place of \
+                       the new key on all nodes, and reload them; then begin the change again, as \"Change the master key\" in \
+                       docs/reference/encryption.md says, and restart no node until this command has succeeded";
         let sealed = keys.ok_or_else(|| ObjectError::Conflict(refusal.to_owned()))?.record(&masters);
         self.ask_root(root_op::SetKey { present: Some(present), sealed }).await?;
         Ok(())
@@ -407,8 +408,8 @@ async fn add_copies(core: &Rc<Core>, state: &RootState) -> Result<(), Refusal> {
     let Some(renewed) = KeyRecord::parse(sealed).and_then(|record| record.with_copies_for(&masters)) else {
         tracing::error!(
             "none of this node's master keys can decrypt the deployment's key, so it cannot read encrypted \
-             objects: configure those of the other nodes, or add the former one (if it is lost, \
-             `bucketsctl info` says what to do), and reload the node"
+             objects: if the master key was replaced, put the former key back, and reload the node (restart it if \
+             the key is in a variable); `bucketsctl info` says what to do in other cases"
         );
         return Ok(());
     };

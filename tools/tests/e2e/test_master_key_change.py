@@ -8,9 +8,10 @@ import signal
 import subprocess
 
 import pytest
+from botocore.exceptions import ClientError
 
 from bucketsd import BINARIES, REPOSITORY, clean_environment, wait_until
-from deployment import Deployment
+from deployment import Deployment, wait_for_concern
 from errors import refused
 from server_command import ACCEPT_STORED_KEY, BODY, Server
 
@@ -134,3 +135,23 @@ def test_a_reload_takes_no_key_from_a_data_folder():
         reload(node, "lies in a data folder")
         assert node.control("master-key", "drop-former", "--yes").returncode == 1
         assert node.has_encrypted() and node.info()["deploymentKey"]["masterKeys"] == 1
+
+
+def test_the_advice_for_a_key_that_was_replaced_too_early_finishes_the_change():
+    with Server("data") as node:
+        give_key_file(node).start().store_encrypted()
+        node.kill()
+        key_file(node).write_text(NEW)
+        node.start()
+        assert "put the former master key or secret back" in wait_for_concern(node, "no node has the master key")["detail"]
+        assert "put the former key back in place of the new key" in node.control("master-key", "drop-former", "--yes").stderr
+        with pytest.raises(ClientError, match="put the former key back"):
+            has_object(node)
+        key_file(node).write_text(FORMER)
+        reload(node, "the node has new master keys")
+        wait_until(lambda: "no node has the master key" not in node.control("info").stdout, 30, node.info)
+        assert node.has_encrypted()
+        key_file(node).write_text(NEW)
+        node.control("master-key", "drop-former", "--yes", check=True)
+        restart([node])
+        assert node.has_encrypted()

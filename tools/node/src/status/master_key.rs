@@ -30,7 +30,8 @@ pub(super) fn of_missing_key(store: &Store, status: &NodeStatus) -> Option<Conce
         0 => return None,
         count if count < status.nodes.len() => lacking.join(", "),
         _ => {
-            let detail = "objects cannot be encrypted or decrypted; put the former master key (beside a new one) or secret back, and reload the nodes; if it is lost, go on \
+            let detail = "objects cannot be encrypted or decrypted; put the former master key or secret back, and reload the nodes, or restart \
+                          them if the key is in a variable; then follow \"Change the master key\" in docs/reference/encryption.md; if the key is lost, go on \
                           with a new one, which keeps the old objects in case it turns up: bucketsctl master-key set-aside";
             return Some(concern(
                 Severity::Critical,

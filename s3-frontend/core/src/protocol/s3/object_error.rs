@@ -25,9 +25,10 @@ impl From<ObjectError> for S3Error {
                 .with_message("The provided encryption parameters did not match the ones used originally."),
             ObjectError::NoMasterKey => Code::NotImplemented.with_message(
                 "This node cannot encrypt or decrypt objects, because it does not have the deployment's master key, or because that key \
-                 lies in a data folder, where it protects nothing. Its operator must set MINIO_KMS_SECRET_KEY (with `bucketsd server`), \
+                 lies in a data folder, where it protects nothing. If the master key was replaced, the operator must put the former key \
+                 back; `bucketsctl info` says more. Otherwise the operator must set MINIO_KMS_SECRET_KEY (with `bucketsd server`), \
                  BUCKETS_MASTER_KEYS or master_keys, or accept the stored key with --accept-stored-master-key \
-                 (BUCKETS_ACCEPT_STORED_MASTER_KEY=on). If objects were encrypted before, `bucketsctl info` says what to do.",
+                 (BUCKETS_ACCEPT_STORED_MASTER_KEY=on).",
             ),
             ObjectError::KeyRefused(why) => Code::KmsNotFoundException.with_message(why),
             ObjectError::Locked => {

@@ -8,6 +8,7 @@ use crate::api::{EventHandler, Gateway, ObjectError, ReadNeeds, ReportExpiration
 use crate::core::{Core, Next};
 use crate::net::message::Refusal;
 use crate::stats::activity::CountActivity;
+use crate::stats::report::CertificateExpiry;
 use buckets_ring::id::{BucketId, GroupId};
 
 use std::rc::Rc;
@@ -129,6 +130,11 @@ impl Store {
     /// Sets the callback that learns what lifecycle rules delete in the partitions that this core leads.
     pub fn report_expirations_to(&self, report: ReportExpirations) {
         self.core.hooks.expirations.replace(Some(report));
+    }
+
+    /// Sets the callback that tells when the node's certificates expire, for the report of this core.
+    pub fn read_certificates_with(&self, read: Box<dyn Fn() -> CertificateExpiry>) {
+        self.core.hooks.certificates.replace(Some(read));
     }
 
     /// Sets the callback that counts the client requests on this core.

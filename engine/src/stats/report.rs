@@ -99,6 +99,9 @@ pub struct NodeReport {
     /// Why the node's key service fails to provide keys. `None` if the service works or the node has no key
     /// service.
     pub key_service_failure: Option<String>,
+    /// When the node's certificates expire.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificates: Option<CertificateExpiry>,
     /// Statistics of the client requests that the node has served.
     pub activity: Activity,
     /// The version of the node's program. Empty in the report of a single core.
@@ -109,6 +112,16 @@ pub struct NodeReport {
     /// The node's replication statistics. `None` in the report of a single core.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<ReplicationReport>,
+}
+
+/// When the first certificate of each kind expires, in Unix seconds. `None` if the node has no such certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(default)]
+pub struct CertificateExpiry {
+    /// The certificates for HTTPS.
+    pub for_clients: Option<u64>,
+    /// The certificate for connections between nodes.
+    pub for_nodes: Option<u64>,
 }
 
 /// What a node contributes to the decision whether the deployment key may encrypt the stored secrets.
@@ -445,6 +458,7 @@ impl NodeReport {
             secret,
             seal,
             key_service_failure,
+            certificates,
             activity,
             version,
             machine,
@@ -455,6 +469,7 @@ impl NodeReport {
         }
         self.machine = self.machine.take().or(machine);
         self.secret = self.secret.or(secret);
+        self.certificates = self.certificates.or(certificates);
         self.seal = self.seal.take().or(seal);
         self.key_service_failure = self.key_service_failure.take().or(key_service_failure);
         // Each core reports the CPU time of the whole process, so the values must not be summed.

@@ -63,6 +63,7 @@ impl Core {
         report.clock_error_ms = map.own_node().clock_error_ms();
         report.master_keys =
             self.keys.master.get().map_or_else(|_| BTreeSet::new(), |keys| keys.fingerprints());
+        report.certificates = self.hooks.certificates.borrow().as_ref().map(|read| read());
         report.secret = self.keys.secrets.fingerprint();
         report.seal = (self.number == 0).then(|| self.seal_report());
         report.key_service_failure = self.keys.service.as_ref().and_then(|service| service.failure());

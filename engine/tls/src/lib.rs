@@ -13,4 +13,4 @@ pub use pem::{BadPem, certificates, certified_key, key};
 pub use provider::provider;
 pub use served::ServedCertificates;
 pub use stream::{HandshakeFailed, TlsReadHalf, TlsStream, TlsWriteHalf, tls_error};
-pub use trusted::TrustedCertificates;
+pub use trusted::{TrustedCertificates, unknown_if_self_signed};

@@ -64,6 +64,20 @@ impl TrustedCertificates {
             now,
             self.algorithms.all,
         )
+        .map_err(unknown_if_self_signed)
+    }
+}
+
+/// `openssl` marks a self-signed certificate as a CA, and webpki refuses that mark before it looks for an issuer.
+/// Listing such a certificate is enough to trust it, so the real fault is that the certificate is unknown.
+pub fn unknown_if_self_signed(error: Error) -> Error {
+    match error {
+        Error::InvalidCertificate(CertificateError::Other(why))
+            if format!("{why:?}").contains("CaUsedAsEndEntity") =>
+        {
+            CertificateError::UnknownIssuer.into()
+        }
+        error => error,
     }
 }
 

@@ -14,7 +14,7 @@ pub enum AdminClientError {
     #[error("{0}")]
     Unsuitable(String),
     /// One side has refused the TLS handshake. `ca_flag` is the flag that names a CA for this server.
-    #[error("no HTTPS connection to {authority}: {error}{}", tls_advice(error, ca_flag))]
+    #[error("no HTTPS connection to {authority}: {error}{}", tls_advice(error, &format!("name the certificate with {ca_flag}")))]
     Tls { authority: String, error: io::Error, ca_flag: &'static str },
     #[error(
         "cannot connect to {authority}: {error}{}",
@@ -39,15 +39,30 @@ pub enum AdminClientError {
     Refused { authority: String, status: u16, code: String, message: String },
 }
 
-fn tls_advice(error: &io::Error, ca_flag: &str) -> String {
+/// Returns what to append to the error of a TLS handshake. `how_to_trust` says how the user names a certificate
+/// to trust.
+pub fn tls_advice(error: &io::Error, how_to_trust: &str) -> String {
+    use rustls::CertificateError as Fault;
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
             "; the server seems to speak HTTP there".to_owned()
         }
-        Some(rustls::Error::AlertReceived(_)) => String::new(),
-        _ => format!(
-            "; if its certificate is signed by a CA of your own, specify the CA certificate with {ca_flag}"
-        ),
+        Some(rustls::Error::InvalidCertificate(fault)) => match fault {
+            // `BadSignature` means that a trusted certificate has the same name as the unknown issuer.
+            Fault::UnknownIssuer | Fault::BadSignature => format!(
+                "; the server's certificate is not trusted: get that certificate if it is self-signed, or else the certificate \
+                 of its CA, and {how_to_trust}"
+            ),
+            Fault::NotValidForName | Fault::NotValidForNameContext { .. } => {
+                "; use a host name that the certificate has, or give the server a certificate for this name"
+                    .to_owned()
+            }
+            Fault::Expired | Fault::ExpiredContext { .. } => {
+                "; renew the server's certificate, or correct the clock of this machine".to_owned()
+            }
+            _ => String::new(),
+        },
+        _ => String::new(),
     }
 }
 

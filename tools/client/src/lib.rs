@@ -30,7 +30,7 @@ pub use client::{AdminClient, NotesOf, S3Request};
 pub use connection::{Connection, Response};
 pub use content_type::content_type;
 pub use credentials::Credentials;
-pub use error::AdminClientError;
+pub use error::{AdminClientError, tls_advice};
 pub use retry::retry;
 pub use s3_connection::{BodyBlocks, S3Connection};
 pub use trust::Trust;

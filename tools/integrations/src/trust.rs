@@ -213,7 +213,7 @@ impl ServerCertVerifier for RenewingVerifier {
                 }
                 Ok(ServerCertVerified::assertion())
             }
-            verified => verified,
+            verified => verified.map_err(buckets_tls::unknown_if_self_signed),
         }
     }
 

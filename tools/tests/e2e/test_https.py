@@ -6,6 +6,7 @@ import re
 import signal
 import socket
 import ssl
+import subprocess
 import time
 
 import boto3
@@ -220,6 +221,27 @@ def test_bucketsctl_trusts_the_ca_that_it_is_told(node):
         assert refused.returncode == 1 and "--ca" in refused.stderr, refused.stderr
     # A certificate for clients has its own metric.
     assert node.metric("buckets_https_certificate_expiry_timestamp_seconds") > time.time()
+
+
+def test_info_names_a_certificate_that_expires_soon_until_it_is_renewed(node):
+    def info(*arguments, host="localhost"):
+        root = {"BUCKETS_ROOT_ACCESS_KEY": node.access_key, "BUCKETS_ROOT_SECRET_KEY": node.secret_key}
+        done = run("bucketsctl", "info", "--endpoint", f"https://{host}:{node.https_port}", *arguments, environment=root)
+        return done.stdout + done.stderr
+
+    def issue(days):
+        request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc -subj /CN=a -addext subjectAltName=DNS:localhost"
+        files = ["-out", node.own[0], "-keyout", node.own[1]]
+        subprocess.run(["openssl", *request.split(), "-days", str(days), *files], check=True, capture_output=True)
+
+    issue(2)
+    wait_until(lambda: re.search("^! a certificate for clients expires in ", info("--ca", node.own[0]), re.MULTILINE))
+    # openssl marks a self-signed certificate as a CA. Each refusal gives only the advice that helps.
+    assert "UnknownIssuer" in info() and "if it is self-signed" in info()
+    other_name = info("--ca", node.own[0], host="127.0.0.1")
+    assert "use a host name that the certificate has" in other_name and "--ca" not in other_name
+    issue(90)
+    wait_until(lambda: "disks ok" in (shown := info("--ca", node.own[0])) and "certificate" not in shown)
 
 
 def test_who_speaks_http_there_is_told(node):

@@ -136,7 +136,7 @@ def test_the_last_line_for_a_listener_is_json():
             assert [json.loads(line) for line in answer.iter_lines()] == [{"Records": None}]
 
 
-@pytest.mark.parametrize("fault", [None, "not valid for name", "expired", "CaUsedAsEndEntity"])
+@pytest.mark.parametrize("fault", [None, "not valid for name", "expired", "UnknownIssuer"])
 def test_a_self_signed_certificate_must_be_listed_and_valid(tmp_path, fault):
     certificate, key = tmp_path / "hook.crt", tmp_path / "hook.key"
     name = "DNS:other.test" if fault == "not valid for name" else "IP:127.0.0.1"
@@ -144,7 +144,7 @@ def test_a_self_signed_certificate_must_be_listed_and_valid(tmp_path, fault):
     command = ["openssl", "req", "-x509", *KEY, "-keyout", key, "-out", certificate, "-days", "1", "-subj", "/CN=hook", *extensions]
     subprocess.run(command, env=wrong_clock(-3 * 86_400) if fault == "expired" else None, check=True, capture_output=True)
     with receiver(certificate, key) as (url, received), Server("data", **variables("NOTIFY_WEBHOOK", ENABLE="on", ENDPOINT=url)) as node:
-        trust(node, Authority(tmp_path).pem if fault == "CaUsedAsEndEntity" else certificate)
+        trust(node, Authority(tmp_path).pem if fault == "UnknownIssuer" else certificate)
         node.start().store_encrypted()
         notify(node.client(), "_")
         node.client().put_object(Bucket="kept", Key="key")

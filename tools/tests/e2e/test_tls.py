@@ -10,7 +10,7 @@ from bodies import KIB, MIB, body
 from bucketsd import run, wait_until
 from certificates import Authority
 from clients import Clients
-from deployment import Deployment
+from deployment import Deployment, wait_for_concern
 from wire import Wire
 
 BUCKET = "tls"
@@ -85,6 +85,7 @@ def test_nodes_with_certificates_of_the_ca_and_no_others_form_a_deployment():
         deployment.authority.issue("node1", days=5)
         wait_until(lambda: " days; issue a new one" in first.log(), tell=first.log_tail)
         assert first.metric(EXPIRY) - time.time() < 6 * 86400
+        assert f"on {first.name}, replace" in wait_for_concern(third, "a certificate for other nodes expires in")["detail"]
         assert "use the reloaded files of [tls]" in first.log(), first.log_tail()
 
         def has_counted(kind):

@@ -790,6 +790,7 @@ fn report() -> NodeReport {
         master_keys: [3, u64::MAX].into(),
         secret: Some(5),
         seal: Some(crate::stats::report::SealReport::default()),
+        certificates: None,
         key_service_failure: Some("it is sealed".to_owned()),
         clock_error_ms: -3_600_000,
     }

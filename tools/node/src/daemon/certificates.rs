@@ -12,6 +12,7 @@ use super::DaemonError;
 use crate::config::NodeConfig;
 use crate::keys::https::{self, CertificateFiles, HttpsFilesError, PemPair};
 use crate::keys::tls::TlsFiles;
+use crate::status::certificates::DAYS_LEFT_MIN;
 use crate::text::age::unix_ms;
 use buckets_peer::Tls;
 use buckets_text::pem_file;
@@ -25,8 +26,6 @@ use std::time::Duration;
 
 /// How often the certificate files are checked for changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A warning is logged if a certificate expires in fewer than this many days.
-const DAYS_LEFT_MIN: u64 = 14;
 
 /// Takes a sentence for each group of files that a reload could not use.
 type Problems = Sender<String>;

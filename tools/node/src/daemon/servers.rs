@@ -5,6 +5,7 @@ use super::addresses::{Setting, free_address};
 use super::automatic_encryption;
 use super::new_folders::NewFolders;
 use crate::cores::Cores;
+use crate::status::certificates;
 use crate::status::minio_metrics::{MinioMetrics, SharedFigures};
 use crate::status::node_admin::{StoreAdmin, StoreAdminOptions};
 use buckets_engine::api::ObjectError;
@@ -265,6 +266,8 @@ impl Core {
                 ProfileError::Failed(_) => ObjectError::Unavailable(error.to_string()),
             })
         }));
+        let StoreAdminOptions { tls, https, .. } = self.shared.node_admin.clone();
+        store.read_certificates_with(Box::new(move || certificates::expiry(tls.as_ref(), https.as_ref())));
         let map = self.shared.node_admin.map.clone();
         let minio_metrics = MinioMetrics::start(
             store,

@@ -2,6 +2,7 @@
 //! metrics.
 
 mod broken_links;
+pub(crate) mod certificates;
 mod changed_nodes;
 mod concern_builder;
 mod damaged_files;

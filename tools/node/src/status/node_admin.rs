@@ -13,7 +13,8 @@ use crate::status::minio_metrics::MinioMetrics;
 use crate::status::replace_command::OwnAccess;
 use crate::status::server_info::{awaits_only_leaders, disk_usages, server_info};
 use crate::status::{
-    broken_links, changed_nodes, health_summary, master_key, needed_disks, sftp, stop_check, workers,
+    broken_links, certificates, changed_nodes, health_summary, master_key, needed_disks, sftp, stop_check,
+    workers,
 };
 use crate::text::age::duration;
 use crate::topology::{change, kept_chunks, recode, refusal};
@@ -291,6 +292,8 @@ impl NodeAdmin for StoreAdmin {
                 info.attention.push(concern);
             }
             info.attention.extend(changed_nodes::concerns(&self.options.map));
+            let now_unix_s = self.store.env().unix_millis() / 1000;
+            info.attention.extend(certificates::concerns(status, now_unix_s));
             needed_disks::correct_advice(&self.store, &self.options.map, &mut info.attention).await;
             info.attention.sort_by_key(|concern| concern.severity);
             if let Some(volume) = &self.options.volume {

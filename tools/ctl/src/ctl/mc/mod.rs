@@ -212,8 +212,11 @@ fn refused(why: impl Into<String>) -> CtlError {
 fn explain(error: &CtlError) -> String {
     match error {
         CtlError::Client(AdminClientError::Tls { authority, error, .. }) => format!(
-            "no HTTPS connection to {authority}: {error}; if you use a CA of your own, put its certificate \
-             into certs/CAs in mc's configuration folder"
+            "no HTTPS connection to {authority}: {error}{}",
+            buckets_client::tls_advice(
+                error,
+                "put the certificate into certs/CAs in mc's configuration folder"
+            )
         ),
         error => error.to_string(),
     }

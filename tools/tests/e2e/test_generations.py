@@ -95,6 +95,9 @@ def test_the_day_before_is_restored_after_all_was_deleted_and_backed_up(tmp_path
         s3.delete_bucket(Bucket="gone")
         assert [backup.make(node)["generation"]["versions"] for _ in range(2)] == [0, 0]
 
+        for place in ("photos/2025/", "gone"):
+            assert f"repeat with --generation {good}" in backup.restore(node, "--only", place, status=1).stderr
+        assert "--generation" not in backup.restore(node, "--only", "photos/2052/", status=1).stderr
         backup.restore(node, "--generation", good, "--only", "photos/2025/")
         assert keys_of(s3, "photos") == ["2025/dog", "2025/fox"]
         for bucket in ("photos", "gone", "gone"):

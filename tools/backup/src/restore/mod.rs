@@ -12,7 +12,7 @@ pub(crate) mod files;
 mod send;
 
 use crate::error::{BackupError, Result, fail};
-use crate::generation::{EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest};
+use crate::generation::{EXPORT_FILE, FORMAT, Generation, LISTS_FOLDER, MANIFEST_FILE, Manifest, State};
 use crate::list::Line;
 use crate::locked;
 use crate::repository::Repository;
@@ -26,7 +26,7 @@ use files::{Files, Folders};
 use rustic_core::repofile::Node;
 use send::{OfCurrent, OfVersion, Sender, Sent};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Mutex;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use xxhash_rust::xxh3::xxh3_64;
@@ -182,13 +182,41 @@ impl<'a> Restore<'a> {
         &self,
         is_selected: impl Fn(&str, &str) -> bool,
     ) -> Result<impl Iterator<Item = (String, String, SiteVersion)>> {
-        let files = &self.files;
-        let batches = files.children(self.generation.tree, Some(LISTS_FOLDER))?;
-        let lists =
-            batches.into_iter().filter_map(|batch| files.children(batch.subtree?, None).ok()).flatten();
-        let lines = lists.filter_map(|list| Line::parse_all(&files.read(&list).ok()?).ok()).flatten();
+        let lines = self.lists(self.generation)?.flat_map(|list| self.lines(&list));
         let selected = lines.filter(move |line| is_selected(&line.bucket, &line.key));
         Ok(selected.filter_map(|line| line.version().ok().map(|version| (line.bucket, line.key, version))))
+    }
+
+    /// Returns the newest of the deployment's other generations that has a key whose bucket and name
+    /// `is_selected` accepts. `all` must be sorted oldest first. Lists that cannot be read are skipped.
+    pub fn other_generation_with<'g>(
+        &self,
+        all: &'g [Generation],
+        is_selected: impl Fn(&str, &str) -> bool,
+    ) -> Option<&'g Generation> {
+        let is_other = |other: &&Generation| {
+            other.id != self.generation.id
+                && other.deployment == self.generation.deployment
+                && other.state != State::Unfinished
+        };
+        // Generations share the lists that have not changed, so each list is read only once.
+        let mut seen = HashSet::new();
+        all.iter().rev().filter(is_other).find(|other| {
+            let new =
+                self.lists(other).into_iter().flatten().filter(|list| seen.insert(list.content.clone()));
+            new.flat_map(|list| self.lines(&list)).any(|line| is_selected(&line.bucket, &line.key))
+        })
+    }
+
+    /// Returns the files that list the versions of a generation.
+    fn lists(&self, generation: &Generation) -> Result<impl Iterator<Item = Node>> {
+        let batches = self.files.children(generation.tree, Some(LISTS_FOLDER))?.into_iter();
+        Ok(batches.filter_map(|batch| self.files.children(batch.subtree?, None).ok()).flatten())
+    }
+
+    /// Returns the lines of a list, or none if the list cannot be read.
+    fn lines(&self, list: &Node) -> Vec<Line> {
+        self.files.read(list).ok().and_then(|bytes| Line::parse_all(&bytes).ok()).unwrap_or_default()
     }
 
     /// Restores the selected objects. This is safe to repeat, because the deployment keeps what it already

@@ -118,6 +118,8 @@ impl GenerationArgs {
 /// State shared by the restore of a whole deployment and the restore of single buckets or prefixes.
 struct Restoring<'a> {
     open: &'a Restore<'a>,
+    /// All generations of the backup, oldest first.
+    generations: &'a [Generation],
     client: AdminClient,
     force: bool,
     accept_loss: bool,
@@ -156,6 +158,7 @@ pub(super) fn restore(args: GenerationArgs, out: &mut Output<'_>) -> Result<Exit
         check_encryption(&client, open, &export, only)?;
         let restoring = Restoring {
             open,
+            generations: &all,
             client,
             choices: &args.choices,
             options,
@@ -301,7 +304,8 @@ impl Restoring<'_> {
         let mut places = Vec::new();
         for (name, keys) in only {
             let Some(bucket) = export.buckets.iter().find(|bucket| bucket.name == *name) else {
-                return other(format!("the generation has no bucket {name}"));
+                let advice = self.advice_of_generation(name, keys).unwrap_or_default();
+                return other(format!("the generation has no bucket {name}{advice}"));
             };
             self.check_settled(name)?;
             places.push((bucket, keys));
@@ -318,7 +322,8 @@ impl Restoring<'_> {
         for (bucket, keys) in places {
             let report = self.one_place(&export.source, bucket, keys, notes)?;
             if !keys.prefix().is_empty() && report.objects == Restored::default() {
-                let advice = selection::advice_for_more(keys).map(|advice| format!("; {advice}"));
+                let for_more = selection::advice_for_more(keys).map(|advice| format!("; {advice}"));
+                let advice = self.advice_of_generation(&bucket.name, keys).or(for_more);
                 let selected = selection::describe(&bucket.name, keys);
                 let why = format!("the generation has no object in {selected}{}", advice.unwrap_or_default());
                 if only.len() == 1 {
@@ -336,6 +341,16 @@ impl Restoring<'_> {
             }
         }
         Ok(sum)
+    }
+
+    /// Returns the end of a message that names the newest other generation with these keys, if there is one.
+    fn advice_of_generation(&self, bucket: &str, keys: &KeySelection) -> Option<String> {
+        let is_selected = |name: &str, key: &str| name == bucket && keys.contains(key);
+        let found = self.open.other_generation_with(self.generations, is_selected)?;
+        let (id, made) = (found.short_id(), date(found.unix_ms));
+        Some(format!(
+            "; the newest generation with such objects is from {made}: repeat with --generation {id}"
+        ))
     }
 
     fn one_place(

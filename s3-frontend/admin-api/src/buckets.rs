@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 /// POST: sets a new [`Quota`] for the bucket named by `bucket`.
 pub const BUCKETS_PATH: &str = "/buckets/admin/v1/buckets";
 /// GET: a list of [`UsageSample`], oldest first, of all buckets or of the one that the parameter `bucket` names.
+/// The last sample is the present usage, unless a partition does not answer.
 pub const USAGE_HISTORY_PATH: &str = "/buckets/admin/v1/buckets/history";
 /// POST: a new [`Compression`] for the bucket that the parameter `bucket` names.
 pub const COMPRESSION_PATH: &str = "/buckets/admin/v1/buckets/compression";

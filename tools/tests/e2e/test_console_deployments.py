@@ -70,7 +70,7 @@ def test_the_chart_shows_the_recorded_usage_of_its_bucket(page):
         for name, size in (("small", MIB), ("large", 2 * MIB)):
             s3.create_bucket(Bucket=name)
             s3.put_object(Bucket=name, Key="object", Body=body(size, name))
-        wait_until(lambda: [sample["bytes"] for sample in history(node)[-2:]] == [3 * MIB] * 2, tell=lambda: history(node))
+        wait_until(lambda: [sample["bytes"] for sample in history(node)[-3:]] == [3 * MIB] * 3, tell=lambda: history(node))
         enter(page, node)
         chart = page.get_by_role("figure").filter(has_text="Size over time")
         for path, size in (("", "3 MiB"), ("buckets/small/settings", "1 MiB"), ("buckets/large/settings", "2 MiB")):

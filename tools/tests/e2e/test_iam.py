@@ -202,7 +202,7 @@ def test_an_export_restores_everybody_with_the_same_rights(server, root, name, t
     server.control("account", "quota", name, "--size", "1GiB", "--objects", "9", check=True)
     assert server.control("account", "quota", name, check=True).stdout == f"{name}: 0 B of 1 GiB used, 0 of 9 objects\n"
     server.control("user", "add", "bob", "--account", name, "--policy", "readonly", check=True)
-    server.control("user", "quota", "bob", "--account", name, "--size", "1MiB", check=True)
+    server.control("user", "quota", "bob", "--account", name, "--size", "1MiB", "--for-future-buckets", check=True)
     Session(server, tenant["accessKey"], tenant["secretKey"]).s3.create_bucket(Bucket=name)
     control = boto3.session.Session(tenant["accessKey"], tenant["secretKey"], region_name="us-east-1").client(
         "s3control", endpoint_url=f"http://{DOMAIN}:{server.port}", config=Config(proxies={"http": server.endpoint})

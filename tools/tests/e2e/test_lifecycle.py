@@ -261,7 +261,8 @@ def test_the_history_of_a_bucket_shows_how_it_grew(short_days, client):
 
     for number in range(1, 3):
         client.put_object(Bucket=bucket, Key=f"k{number}", Body=b"x" * 1000)
-        wait_until(lambda: history(bucket)[-1:], [(number, number * 1000)])
+        assert history(bucket)[-1] == (number, number * 1000)
+        wait_until(lambda: history(bucket)[-2:-1], [(number, number * 1000)])
     assert (1, 1000) in history(bucket)
     assert history()[-1][1] >= 2000
     lines = short_days.control("bucket", "history", bucket, check=True).stdout.splitlines()

@@ -71,7 +71,10 @@ def test_open_files_count_for_a_quota_of_objects(sftp):
 
 def test_the_buckets_of_a_user_share_its_quota(sftp):
     keys = sftp.new_user("limited", {"Action": "s3:*", "Resource": "*"})
-    sftp.node.control("user", "quota", "limited", "--size", "1MiB", check=True)
+    refused = sftp.node.control("user", "quota", "limited", "--size", "1MiB")
+    assert refused.returncode == 1 and "would limit nothing" in refused.stderr and "--for-future-buckets" in refused.stderr
+    assert sftp.node.control("user", "quota", "limited", check=True).stdout == "limited: unlimited\n"
+    sftp.node.control("user", "quota", "limited", "--size", "1MiB", "--for-future-buckets", check=True)
     with sftp.paramiko(*keys) as client:
         client.mkdir("/first")
         client.mkdir("/second")

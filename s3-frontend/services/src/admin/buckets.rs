@@ -3,7 +3,7 @@
 use super::{AdminResult, Refused, check_deployment, read_json};
 use crate::usage_reports;
 use buckets_admin_api::{BucketUsage, Compression, ETags, KEEP_PARAMETER, Quota, UsageSample};
-use buckets_engine::api::{BucketDocument, DocumentId, ObjectError};
+use buckets_engine::api::{BucketDocument, DocumentId, ObjectError, Usage};
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
 use buckets_s3_core::protocol::limits::SMALL_XML_BYTES_MAX;
@@ -41,15 +41,31 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<BucketUsage>> {
     Ok(listed)
 }
 
-/// Returns the usage history of the bucket that the request names, or of all buckets together.
+/// Returns the usage history of the bucket that the request names, or of all buckets together. The last
+/// sample is the present usage, unless a partition does not answer.
 pub(super) async fn history(call: &Call<'_>) -> AdminResult<Vec<UsageSample>> {
-    let bucket = named_bucket(call).await?.map(|bucket| bucket.info.id);
+    let bucket = named_bucket(call).await?;
     if bucket.is_none() {
         check_deployment(call, Action::DataUsageInfo)?;
         call.check_admin_on_all(Action::DataUsageInfo).await?;
     }
-    let history = call.store.usage_history(bucket).await?.into_iter();
+    let mut history = call.store.usage_history(bucket.as_ref().map(|bucket| bucket.info.id)).await?;
+    let present = match &bucket {
+        Some(bucket) => call.store.usage(&bucket.info.name).await,
+        None => call.store.buckets_with_usage().await.map(|buckets| {
+            let mut sum = Usage::default();
+            buckets.into_iter().for_each(|(_, usage)| sum += usage);
+            sum
+        }),
+    };
+    if let Ok(usage) = present {
+        let now_unix_ms = call.env.unix_millis();
+        // A sample from the future was recorded while a clock was wrong.
+        history.retain(|(unix_ms, _)| *unix_ms < now_unix_ms);
+        history.push((now_unix_ms, usage));
+    }
     Ok(history
+        .into_iter()
         .map(|(unix_ms, usage)| UsageSample {
             unix_ms,
             objects: usage.objects,

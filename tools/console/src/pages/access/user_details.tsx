@@ -169,6 +169,12 @@ function UserQuota({ user }: { user: UserInfo }) {
         <Text size="sm" c="dimmed">
           For all buckets that this user has created, whoever writes to them. An empty field means no limit.
         </Text>
+        {usages?.every(found => found.name !== name) && (
+          <Text size="sm">
+            This user has created no bucket, so a quota here limits nothing yet. To limit what the user writes to another bucket, give
+            that bucket a quota.
+          </Text>
+        )}
       </div>
       <QuotaFields quota={quota.value} usage={usage} onChange={quota.set} />
       <SaveBar {...quota} save={save} what="the quota" />

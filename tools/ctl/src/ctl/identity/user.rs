@@ -7,7 +7,7 @@ use super::ways::{self, Ending};
 use super::{IdentityArgs, change, create_key, date, joined, read_secret, remove, user_flags};
 use crate::ctl::table::Table;
 use crate::ctl::{CtlError, Output};
-use buckets_admin_api::{IdentityRequest, LimitHolder, QuotaUsage, UserInfo, UserUsage, WayQuery};
+use buckets_admin_api::{IdentityRequest, LimitHolder, Quota, QuotaUsage, UserInfo, UserUsage, WayQuery};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_tools_node::text::size::ByteSize;
 use buckets_tools_node::verdict::Exit;
@@ -48,6 +48,9 @@ pub(in crate::ctl) struct QuotaArgs {
     name: String,
     #[command(flatten)]
     new: NewQuota,
+    /// Set a quota for a user who has created no bucket yet. The quota limits nothing until the user creates one
+    #[arg(long)]
+    for_future_buckets: bool,
     #[command(flatten)]
     common: IdentityArgs,
 }
@@ -150,36 +153,49 @@ pub(in crate::ctl) fn run(command: UserCommand, out: &mut Output<'_>) -> Result<
         UserCommand::Disable(args) => enable(args, false, out),
         UserCommand::Enable(args) => enable(args, true, out),
         UserCommand::Limit(args) => limit::run(args, LimitHolder::User, out),
-        UserCommand::Quota(QuotaArgs { name, new, common }) => {
+        UserCommand::Quota(QuotaArgs { name, new, for_future_buckets, common }) => {
             let (account, client) = common.connect()?;
-            let Some(quota) = new.given() else {
+            let present_quota = || {
                 let users: Vec<UserInfo> =
                     client.identities(&IdentityRequest::ListUsers { account: account.clone() })?;
                 let user = users.into_iter().find(|user| user.name == name);
-                let quota = user.ok_or_else(|| CtlError::NoSuchIdentity(format!("user {name}")))?.quota;
-                let usage = quota_usage(&client, account, &name)?;
+                user.map(|user| user.quota).ok_or_else(|| CtlError::NoSuchIdentity(format!("user {name}")))
+            };
+            let Some(quota) = new.given() else {
+                let quota = present_quota()?;
+                let usage = usages(&client, account)?.and_then(|users| {
+                    // A user who has created no bucket is not listed, and has a usage of zero.
+                    let user = users.iter().find(|user| user.name == name);
+                    user.map_or(Some(QuotaUsage::default()), |user| user.quota_usage)
+                });
                 return out.show(&quota, |out| writeln!(out, "{name}: {}", describe_use(&quota, usage)));
             };
+            if quota != Quota::default()
+                && !for_future_buckets
+                && let Some(users) = usages(&client, account.clone())?
+                && !users.iter().any(|user| user.name == name && user.buckets > 0)
+            {
+                if let Err(missing @ CtlError::NoSuchIdentity(_)) = present_quota() {
+                    return Err(missing);
+                }
+                return Err(CtlError::Other(format!(
+                    "{name} has created no bucket, so this quota would limit nothing: it does not count what {name} writes to \
+                     other buckets; limit such a bucket with `bucketsctl bucket quota`, or repeat with --for-future-buckets"
+                )));
+            }
             let request = IdentityRequest::SetUserQuota { account, name: name.clone(), quota };
             change(out, &client, &request, &name, &format!("{name}: {}", describe(&quota)))
         }
     }
 }
 
-/// Returns how much of a user's quota is used, or `None` if the caller may not see the usage or the server
-/// cannot compute it at the moment.
-fn quota_usage(
-    client: &AdminClient,
-    account: Option<String>,
-    name: &str,
-) -> Result<Option<QuotaUsage>, CtlError> {
-    let users: Vec<UserUsage> = match client.identities(&IdentityRequest::ListUserUsages { account }) {
-        Err(AdminClientError::Refused { status: 403 | 503, .. }) => return Ok(None),
-        users => users?,
-    };
-    // A user who has created no bucket is not listed, and has a usage of zero.
-    let user = users.iter().find(|user| user.name == name);
-    Ok(user.map_or(Some(QuotaUsage::default()), |user| user.quota_usage))
+/// Returns the usage of the users who have created buckets, or `None` if the caller may not see the usage or the
+/// server cannot compute it at the moment.
+fn usages(client: &AdminClient, account: Option<String>) -> Result<Option<Vec<UserUsage>>, CtlError> {
+    match client.identities(&IdentityRequest::ListUserUsages { account }) {
+        Err(AdminClientError::Refused { status: 403 | 503, .. }) => Ok(None),
+        users => Ok(Some(users?)),
+    }
 }
 
 fn enable(

@@ -32,6 +32,8 @@ pub struct Edit<'a> {
     pub(crate) random: &'a dyn Fn() -> u64,
     pub(crate) seal: Seal<'a>,
     pub(crate) root: &'a str,
+    /// The format level of the deployment. See [`Edit::at_level`].
+    pub(crate) level: u16,
     /// Descriptions of the ineffective policy statements that were accepted. `None` unless
     /// [`Edit::keep_ineffective`] was called.
     pub(crate) ineffective: Option<Vec<String>>,
@@ -60,9 +62,15 @@ impl<'a> Edit<'a> {
             random,
             seal,
             root,
+            level: u16::MAX,
             ineffective: None,
             replaced_keys: Vec::new(),
         }
+    }
+
+    /// Makes the edit refuse the policies that a deployment at this format level cannot store.
+    pub fn at_level(self, level: u16) -> Edit<'a> {
+        Edit { level, ..self }
     }
 
     /// Returns the changed records, and also the unchanged records that the edit has read and so depends on.

@@ -287,6 +287,7 @@ impl Edit<'_> {
         stored: Option<&str>,
     ) -> Result<Document, IdentityError> {
         let document = Document::parse(text, kind)?;
+        document.check_level(kind, self.level)?;
         if kind != PolicyKind::Trust {
             document.check_provider_keys()?;
         }

@@ -118,7 +118,7 @@ actions! {
         ListenNotification;
     // The actions of MinIO's admin API, as used by `mc admin`.
     admin Account:
-        AddUserToGroup AttachUserOrGroupPolicy BandwidthMonitor CancelBatchJob ClusterInfo
+        AddUserToGroup AttachUserOrGroupPolicy BandwidthMonitor CancelBatchJob ChangeMyPassword ClusterInfo
         ConfigUpdate ConsoleLog CreatePolicy CreateServiceAccount CreateUser DataUsageInfo
         Decommission DeletePolicy DeleteUser DescribeBatchJob DisableGroup DisableUser DriveInfo
         DriveList EnableGroup EnableUser ExportBucketMetadata ExportIAM ForceUnlock
@@ -131,6 +131,13 @@ actions! {
         SetBucketQuota SetBucketTarget SetInfo SetTier SiteReplicationAdd SiteReplicationDisable
         SiteReplicationInfo SiteReplicationOperation SiteReplicationRemove SiteReplicationResync
         StartBatchJob StorageInfo TopLocksInfo UpdatePolicyAssociation UpdateServiceAccount;
+    // Actions for features of MinIO that Buckets does not have.
+    admin Account:
+        DeltaSharing DeltaSharingCreateShare DeltaSharingCreateToken DeltaSharingDeleteShare
+        DeltaSharingDeleteToken DeltaSharingGetShare DeltaSharingListShares DeltaSharingListTokens
+        DeltaSharingUpdateShare DistJobStatus KMSBackup KMSEnable KMSRestore ReadAlerts
+        TablesReplicationAdd TablesReplicationCatalogAdmin TablesReplicationInfo TablesReplicationRemove
+        TablesReplicationStartFailover;
     // Actions that only Buckets has. They are not in `s3:`, because a user with `s3:*` could then use a fork
     // or snapshot to copy objects that a policy forbids the user to read.
     admin Account:
@@ -144,7 +151,9 @@ actions! {
         AssumeRole AssumeRoleWithSAML AssumeRoleWithWebIdentity AssumeRoot
         DecodeAuthorizationMessage GetAccessKeyInfo GetCallerIdentity GetDelegatedAccessToken
         GetFederationToken GetServiceBearerToken GetSessionToken GetWebIdentityToken SetContext
-        SetSourceIdentity TagGetWebIdentityToken TagSession;
+        SetSourceIdentity TagGetWebIdentityToken TagSession
+        GetCertificate GetScopedCredentials GetTrustBundles IssueWorkloadIdentityContext
+        SetWebIdentityTokenScope;
     // Sign-ins that only MinIO has.
     sts Account:
         AssumeRoleWithCertificate AssumeRoleWithClientGrants AssumeRoleWithCustomToken
@@ -188,7 +197,8 @@ pub(crate) const COMPLETE_SERVICES: [&str; 4] = ["s3", "admin", "buckets", "sts"
 impl Action {
     /// Actions that are never needed in a grant, because their requests are allowed through another action. A
     /// policy can still deny these actions.
-    pub(crate) const ONLY_DENIED: [Action; 4] = [
+    pub(crate) const ONLY_DENIED: [Action; 5] = [
+        Action::ChangeMyPassword,
         Action::DeleteBucketCors,
         Action::GetObjectVersionForReplication,
         Action::HeadBucket,

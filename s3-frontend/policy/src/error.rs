@@ -23,6 +23,9 @@ pub enum Problem {
     /// MinIO is too long to be translated, and the field is the limit in bytes.
     #[error("Maximum policy size of {0} bytes exceeded")]
     PolicyTooLarge(usize),
+    /// Nodes of the last release could not read the policy. The field is the format level that the policy needs.
+    #[error("This policy needs format level {0}")]
+    NeedsLevel(u16),
     /// A value of the wrong JSON type.
     #[error("Invalid policy syntax.")]
     Syntax,

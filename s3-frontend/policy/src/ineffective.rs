@@ -9,6 +9,7 @@ use crate::document::Document;
 use crate::error::{PolicyError, Problem};
 use crate::fork::items;
 use crate::key::{ConditionKey, KeyName, SESSION_CLAIMS};
+use crate::misspelling::meant_action;
 use crate::request::S3_ARN_START;
 use crate::resource::Resources;
 use crate::statement::Statement;
@@ -239,19 +240,21 @@ fn can_be_present(key: &ConditionKey, statement: &Statement, is_trust: bool) -> 
     }
 }
 
-/// Refuses a grant of an action that does not exist. Parsing refuses such an action in a denial.
+/// Refuses a grant of a misspelled action. Any other unknown action may be new, and granting it gives no access.
+/// Parsing refuses all unknown actions in a denial.
 fn check_granted_actions(written: &mut Value) -> Result<(), PolicyError> {
-    let is_misspelled = |entry: &&str| {
-        entry.split_once(':').is_some_and(|(service, name)| {
-            COMPLETE_SERVICES.iter().any(|known| known.eq_ignore_ascii_case(service))
-                && ActionSet::matching(service, name).is_empty()
-                && !OPERATIONS.iter().any(|operation| operation.eq_ignore_ascii_case(entry))
-        })
-    };
-    texts(written, "Action").find(is_misspelled).map_or(Ok(()), |entry| {
-        let expected = "an action that exists, such as s3:GetObject";
-        Err(Problem::Action.expected(expected, format!("{entry:?}")).in_field("Action"))
-    })
+    for entry in texts(written, "Action") {
+        if let Some((service, name)) = entry.split_once(':')
+            && COMPLETE_SERVICES.iter().any(|known| known.eq_ignore_ascii_case(service))
+            && ActionSet::matching(service, name).is_empty()
+            && !OPERATIONS.iter().any(|operation| operation.eq_ignore_ascii_case(entry))
+            && let Some(meant) = meant_action(service, name)
+        {
+            let found = format!("{entry:?}, which resembles {meant}");
+            return Err(Problem::Action.expected("an action that exists", found).in_field("Action"));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a resource that is meant to take access away, but begins with a name that no bucket can have.

@@ -28,7 +28,8 @@
 //! Where this crate is stricter than AWS, or differs from it:
 //! - An identity policy is refused if it names a key of `s3:` or `aws:` that does not exist, or has an
 //!   unknown action of `s3:`, `admin:` or `sts:` in a denial or in `NotAction`. IAM accepts such names, and
-//!   they have no effect. An unknown action of these services in a grant is refused only in a new policy.
+//!   they have no effect. An unknown action of these services in a grant is refused only in a new policy,
+//!   and only if its name is close to a known one.
 //!   Unknown actions of `iam:`, and actions and keys of other services can be parsed and have no effect.
 //! - If the address of a request is unknown, a condition on `aws:SourceIp` holds in a denial, and fails in a
 //!   grant.
@@ -77,8 +78,10 @@ mod groups;
 mod ineffective;
 mod json;
 mod key;
+mod level;
 mod load;
 pub mod minio;
+mod misspelling;
 mod network;
 mod openings;
 mod operator;

@@ -3,6 +3,7 @@
 
 use crate::error::{PolicyError, Problem};
 use crate::statement::PolicyKind;
+use crate::translation_mark::is_translation;
 
 /// The maximum size of a bucket policy in bytes, not counting white space.
 const BUCKET_POLICY_BYTES_MAX: usize = 20 << 10;
@@ -14,9 +15,50 @@ const MANAGED_POLICY_BYTES_MAX: usize = 16 << 10;
 const POLICY_CHARS_MAX: usize = 10_240;
 /// The maximum size in bytes, including white space, of any policy except a bucket policy.
 const POLICY_BYTES_MAX: usize = 32 << 10;
+/// The maximum size in bytes, not counting white space, of a managed or bucket policy that is written for MinIO.
+const MINIO_POLICY_BYTES_MAX: usize = 20 << 10;
+/// The maximum size in bytes of the translation of such a policy, as a quoted string of JSON. The record that
+/// holds this string can have 64 KiB.
+const TRANSLATION_BYTES_MAX: usize = 56 << 10;
 
 /// Rejects a policy that is too long for every policy of its kind.
 pub(crate) fn check_size(json: &str, kind: PolicyKind<'_>) -> Result<(), PolicyError> {
+    match check_ordinary_size(json, kind) {
+        Err(_) if may_be_long(kind) && is_storable_translation(json) => Ok(()),
+        checked => checked,
+    }
+}
+
+/// Whether MinIO allows policies of this kind to be longer than the ordinary limits do.
+pub(crate) fn may_be_long(kind: PolicyKind<'_>) -> bool {
+    matches!(kind, PolicyKind::Identity | PolicyKind::Bucket(_))
+}
+
+fn is_storable_translation(json: &str) -> bool {
+    let escapes = || json.bytes().filter(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | b'\t')).count();
+    json.len() + escapes() <= TRANSLATION_BYTES_MAX && is_translation(json)
+}
+
+/// Rejects a policy that MinIO would reject for its length, or whose `translation` cannot be stored.
+pub(crate) fn check_long_translation(written: &str, translation: &str) -> Result<(), PolicyError> {
+    let too_large = Problem::PolicyTooLarge(MINIO_POLICY_BYTES_MAX);
+    let bytes = significant_chars(written).map(char::len_utf8).sum::<usize>();
+    if bytes > MINIO_POLICY_BYTES_MAX {
+        return Err(too_large.expected("at most 20 KiB", format!("{bytes} bytes")));
+    }
+    if !is_storable_translation(translation) {
+        let expected = "at most 56 KiB after its statements are extended to what they mean at MinIO";
+        return Err(too_large.expected(expected, "more"));
+    }
+    Ok(())
+}
+
+pub(crate) fn has_ordinary_size(json: &str, kind: PolicyKind<'_>) -> bool {
+    check_ordinary_size(json, kind).is_ok()
+}
+
+/// Applies the limits of policies that are not translations.
+fn check_ordinary_size(json: &str, kind: PolicyKind<'_>) -> Result<(), PolicyError> {
     match kind {
         PolicyKind::Bucket(_) => check_bucket_policy_size(json),
         PolicyKind::Identity | PolicyKind::Session | PolicyKind::Trust => check_policy_size(json),
@@ -53,6 +95,9 @@ pub fn check_managed_policy_size(json: &str) -> Result<(), PolicyError> {
     let chars = policy_chars(json);
     let too_large = Problem::ManagedPolicyTooLarge(POLICY_CHARS_MAX);
     if chars > POLICY_CHARS_MAX {
+        if is_storable_translation(json) {
+            return Ok(());
+        }
         return Err(too_large.expected("at most 10,240 characters", format!("{chars} characters")));
     }
     if json.len() > MANAGED_POLICY_BYTES_MAX {

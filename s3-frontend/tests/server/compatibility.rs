@@ -3,9 +3,12 @@
 use crate::access::{anonymous, policy_of, put_policy, user};
 use crate::browsers::{form, signed};
 use crate::client::{Client, Reply, Request};
-use crate::fixture::{DAY, Fixture, VERSIONED, with_options};
+use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_options};
+use buckets_env::sim::Simulation;
+use buckets_ring::coding::Coding;
 use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::json;
+use std::rc::Rc;
 
 const BOTH: [Compatibility; 2] = [Compatibility::Aws, Compatibility::Minio];
 const ENABLE_ACLS: &str =
@@ -136,6 +139,91 @@ fn as_minio_only_lists_of_new_objects_are_ignored_and_only_where_lists_are_disab
         root.send(public("/bucket/key")).await.expect(200);
         anonymous(&fixture, "GET", "/bucket/key", "").await.expect(200);
     });
+}
+
+#[test]
+fn as_minio_the_authorization_header_of_a_web_site_gives_and_takes_no_access() {
+    for compatibility in BOTH {
+        with_compatibility(compatibility, |fixture, mut root| async move {
+            let public = json!({
+                "Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::bucket/public",
+            });
+            root.put("/bucket?policy", policy_of([public])).await.expect(204);
+            root.put("/bucket/public", "x").await.expect(200);
+            root.put("/bucket/private", "x").await.expect(200);
+            let presigned = root.presign("GET", "/bucket/private", 600);
+            let forged = presigned.replace("/private", "/public");
+            let cases =
+                [("/bucket/public", 200), (&*presigned, 200), ("/bucket/private", 403), (&*forged, 403)];
+            for header in ["Basic YTpi", "Bearer eyJx.y.z", "Negotiate abc"] {
+                for (target, status) in cases {
+                    let mut browser = fixture.client().await;
+                    let head = format!("Host: server:9000\r\nAuthorization: {header}\r\n\r\n");
+                    browser.write(format!("GET {target} HTTP/1.1\r\n{head}")).await;
+                    let expected = if compatibility == Compatibility::Minio { status } else { 400 };
+                    browser.reply("GET").await.expect(expected);
+                }
+            }
+        });
+    }
+}
+
+/// Returns a policy of nearly `bytes` bytes, whose last statement allows reading `bucket/last`.
+fn long_policy(bytes: usize, is_of_bucket: bool) -> String {
+    let statement = |key: &str| {
+        let resource = format!("arn:aws:s3:::bucket/{key}");
+        let mut one = json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": resource });
+        if is_of_bucket {
+            one["Principal"] = "*".into();
+        }
+        one
+    };
+    let count = (bytes - 40) / (statement("last").to_string().len() + 1);
+    let keys = (1..count).map(|number| format!("{number:04}")).chain(["last".to_owned()]);
+    json!({ "Version": "2012-10-17", "Statement": keys.map(|key| statement(&key)).collect::<Vec<_>>() })
+        .to_string()
+}
+
+#[test]
+fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade() {
+    const ADD: &str = "/minio/admin/v3/add-canned-policy?name=long";
+    for level in [12, 13] {
+        let simulation = Rc::new(Simulation::new(0));
+        let machines = Machines::at_level(&simulation, "server", Coding::new(1, 1).unwrap(), level);
+        let fixture = machines.start(Options { compatibility: Compatibility::Minio, ..Options::default() });
+        machines.run(async {
+            let mut root = fixture.client().await;
+            root.put("/bucket", "").await.expect(200);
+            root.put("/bucket/last", "x").await.expect(200);
+            let new_action =
+                |effect| policy_of([json!({ "Effect": effect, "Action": "admin:ChangeMyPassword" })]);
+            root.put(ADD, new_action("Allow")).await.expect(200);
+            root.put(ADD, long_policy(6 << 10, false)).await.expect(200);
+            let new = [
+                ("/minio/admin/v3/add-canned-policy?name=fixed", new_action("Deny")),
+                (ADD, long_policy(20 << 10, false)),
+                ("/bucket?policy", long_policy(20 << 10, true)),
+            ];
+            for (target, text) in new {
+                let reply = root.put(target, text).await;
+                let is_as_expected =
+                    if level == 12 { reply.text().contains("upgrade finish") } else { reply.status < 300 };
+                assert!(is_as_expected, "{target}: {}", reply.text());
+            }
+            for (target, is_of_bucket) in [(ADD, false), ("/bucket?policy", true)] {
+                let refusal = root.put(target, long_policy(21 << 10, is_of_bucket)).await.text();
+                assert!(refusal.contains("at most 20 KiB"), "{refusal}");
+            }
+            if level == 13 {
+                anonymous(&fixture, "GET", "/bucket/last", "").await.expect(200);
+                root.delete("/bucket?policy").await.expect(204);
+                let mut reader = user(&fixture, "reader", &["long", "fixed"]).await;
+                reader.get("/bucket/last").await.expect(200);
+                let change = json!({ "accessKey": "reader", "secretKey": "a-new-secret-key" });
+                reader.post("/buckets/admin/v1/keys/secret", change.to_string()).await.expect(403);
+            }
+        });
+    }
 }
 
 #[test]

@@ -78,12 +78,12 @@ def test_a_user_has_up_to_500_policies_and_groups(server, s3, bucket, tmp_path):
     assert "at most 500 attached policies" in refused.stderr
 
 
-def test_a_managed_policy_has_one_limit(server, tmp_path):
-    for count, is_accepted in [(200, True), (300, False)]:
+def test_a_managed_policy_can_have_20_kib(server, tmp_path):
+    for count, is_accepted in [(200, True), (480, True), (520, False)]:
         (file := tmp_path / "policy.json").write_text(json.dumps(reading(*(f"bucket-{number:014}" for number in range(count)))))
         done = server.control("policy", "put", "long", file)
         assert (done.returncode == 0) == is_accepted, done
-    assert "PolicySize: 10240" in done.stderr and "at most 10,240 characters" in done.stderr
+    assert "at most 20 KiB" in done.stderr
 
 
 @pytest.mark.long

@@ -262,6 +262,7 @@ fn settle_headers(shared: &Shared, head: &mut Head, target: &Target) -> S3Result
     // Remove blank headers first, because an unsigned blank header must not hide a signed value in the query.
     request_headers::ignore_blank(head, is_as_minio);
     if is_as_minio {
+        minio_spelling::ignore_foreign_authorization(shared, head, target);
         minio_spelling::ignore_unsigned_grants(shared, head, target);
         minio_spelling::ignore_announced_checksum(head, target);
     }
@@ -383,8 +384,11 @@ fn minio_endpoint(options: &Options, method: Method, key: &str, target: &Target)
         {
             Some(metrics_endpoint(options))
         }
-        // MinIO's newer metrics paths: `/minio/metrics/v3` and everything below it.
-        _ if is_read && key.split('/').take(2).eq(["metrics", "v3"]) => Some(metrics_endpoint(options)),
+        // MinIO's newer metrics paths: `/minio/metrics/v3` and everything below it. A path with `..` could
+        // pass the rule of a proxy that blocks the metrics.
+        _ if is_read && key.split('/').take(2).eq(["metrics", "v3"]) && !has_dot_segment(key) => {
+            Some(metrics_endpoint(options))
+        }
         _ if options.serves == Serves::Metrics => None,
         "health/live" if is_read => Some(Endpoint::Health),
         // With `maintenance=true`, the client queries whether this node can be stopped. That check is not

@@ -1,5 +1,6 @@
 //! Requests that MinIO interprets differently from AWS: extra slashes in keys, plus signs in the source of
-//! a copy, unsigned grant headers, and checksums that are announced but not sent.
+//! a copy, unsigned grant headers, checksums that are announced but not sent, and `Authorization` headers that
+//! are meant for somebody else.
 //!
 //! What must hold:
 //! - A request is reinterpreted before it is authorized, so that policies see the same keys as the operation.
@@ -12,13 +13,14 @@
 use super::Shared;
 use super::call::{Call, FormSender};
 use super::repeated_removals::no_exact_key;
+use super::services::catalog;
 use crate::protocol::http::head::Head;
 use crate::protocol::http::target::Target;
 use crate::protocol::s3::auth;
 use crate::protocol::s3::boolean::is_true;
 use crate::protocol::s3::error::{Code, S3Result};
 use crate::protocol::s3::names::{
-    CopySourceSyntax, Resource, check_key, is_bucket_name, without_extra_slashes,
+    CopySourceSyntax, MINIO_BUCKET, Resource, check_key, is_bucket_name, without_extra_slashes,
 };
 use crate::protocol::s3::object_headers::{MIGRATED_FROM, is_replica};
 use crate::protocol::s3::request_headers::FORCE_DELETE;
@@ -26,6 +28,28 @@ use crate::protocol::s3::route::Operation;
 use crate::protocol::s3::upload_id::parse_upload_id;
 use buckets_engine::api::{BucketDocument, BucketInfo, ObjectError};
 use std::borrow::Cow;
+
+/// Removes an `Authorization` header that no S3 client sends. A browser adds the password or token of a web site
+/// to each request for that host, also to presigned URLs and public objects. The request is then authenticated by
+/// its URL, or is anonymous.
+pub(super) fn ignore_foreign_authorization(shared: &Shared, head: &mut Head, target: &Target) {
+    let Some((scheme, proof)) = head.header("authorization").and_then(|value| value.split_once(' ')) else {
+        return;
+    };
+    // The examples of load balancers in `deploy` recognize a signature by the same rule.
+    if scheme.starts_with("AWS") || scheme == "HMAC-SHA256" || (scheme == "Bearer" && proof.contains(':')) {
+        return;
+    }
+    // The Iceberg catalog and the metrics have passwords and tokens of their own.
+    let is_read_by_endpoint = shared.options.bucket_of(head).is_none()
+        && match Resource::locate(None, target.path()) {
+            Resource::Object { bucket, .. } => [MINIO_BUCKET, catalog::FIRST_PART].contains(&bucket),
+            _ => target.path() == "/metrics" && auth::metrics_token::is_sent(head),
+        };
+    if !is_read_by_endpoint {
+        head.ignore_headers(|name, _| name == "authorization");
+    }
+}
 
 /// Removes unsigned ACL headers from object requests to a bucket without ACLs, where signed ACL headers would
 /// be ignored too. Elsewhere the headers stay, and the request is rejected.

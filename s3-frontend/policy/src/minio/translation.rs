@@ -8,7 +8,9 @@ use super::fields::{Fields, Meaning, VERSION, is_allow, statements_of};
 use super::{spelling, statement};
 use crate::document::Document;
 use crate::error::PolicyError;
-use crate::size::{check_managed_policy_size, check_size, significant_chars};
+use crate::size::{
+    check_long_translation, check_managed_policy_size, has_ordinary_size, may_be_long, significant_chars,
+};
 use crate::statement::PolicyKind;
 use crate::translation_mark::{MARK, has_mark};
 use serde_json::{Value, json};
@@ -30,10 +32,18 @@ fn translate_saved<'a>(
     kind: PolicyKind<'_>,
     meaning: Meaning,
 ) -> Result<Cow<'a, str>, PolicyError> {
-    Ok(match translate_statements(text, kind, meaning)? {
-        Some((translated, original)) => marked(translated, &original.to_string(), kind).into(),
-        None => text.into(),
-    })
+    let Some((mut translated, original)) = translate_statements(text, kind, meaning)? else {
+        return Ok(text.into());
+    };
+    let ordinary = marked(translated.clone(), &original.to_string(), kind);
+    if has_ordinary_size(&ordinary, kind) || !may_be_long(kind) {
+        return Ok(ordinary.into());
+    }
+    check_long_translation(text, &ordinary)?;
+    // The limit of long translations may leave room for the original.
+    translated["Id"] = format!("{MARK}{original}").into();
+    let with_original = translated.to_string();
+    Ok(if check_long_translation(text, &with_original).is_ok() { with_original } else { ordinary }.into())
 }
 
 /// Like [`translate`], but for a session policy. The original is not embedded, because nobody reads a session
@@ -70,7 +80,7 @@ fn is_same_when_signed(statement: &Fields) -> bool {
 /// Returns the text of a translation whose `Id` is the mark, followed by `original` if there is space.
 pub(super) fn marked(mut translated: Value, original: &str, kind: PolicyKind<'_>) -> String {
     translated["Id"] = format!("{MARK}{original}").into();
-    if check_size(&translated.to_string(), kind).is_err() {
+    if !has_ordinary_size(&translated.to_string(), kind) {
         translated["Id"] = MARK.into();
     }
     translated.to_string()
@@ -92,7 +102,7 @@ pub(super) fn translate_statements(
     if has_mark(&written) || version.is_some_and(|version| version != VERSION) {
         return Ok(None);
     }
-    let is_valid = check_size(text, kind).is_ok() && Document::compile(text.trim_start(), kind).is_ok();
+    let is_valid = has_ordinary_size(text, kind) && Document::compile(text.trim_start(), kind).is_ok();
     let mut statements = Vec::new();
     for (index, one) in statements_of(&policy).enumerate() {
         let translated = statement::translate(one.clone(), kind, meaning);

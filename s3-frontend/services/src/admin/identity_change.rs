@@ -69,7 +69,8 @@ pub(super) async fn change_with_others<T>(
         let sealer = call.store.sealer().await;
         let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
         let records = call.access.callers.records();
-        let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
+        let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root)
+            .at_level(call.store.topology().level);
         let (decided, others) = decide(&mut edit, &records)?;
         let ineffective = edit.take_ineffective();
         let replaced_keys = edit.take_replaced_keys();

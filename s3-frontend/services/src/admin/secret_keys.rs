@@ -49,6 +49,9 @@ fn authorize(call: &Call<'_>, access_key: &str, key: &AccessKey) -> S3Result<()>
     } else {
         check_may_know_keys(call).and_then(|()| call.check_admin(action))?
     }
+    if is_password && is_of_caller {
+        call.refuse_if_denied(Action::ChangeMyPassword)?;
+    }
     call.check_admin_in(&key.account, action)?;
     if !is_password {
         call.refuse_if_denied_in(&key.account, Action::CreateServiceAccount)?;

@@ -22,7 +22,6 @@ use std::collections::BTreeSet;
 const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "signing out of the console does not end the session"),
     (12, "no new migration can begin"),
-    (12, "an object that was written before the clock was set can expire early after a restart"),
     (12, "an event that is too large for its target holds up the later events of its key"),
     (12, "a backup of several nodes can miss objects that are renamed while it runs"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),
@@ -33,6 +32,7 @@ const UNTIL_UPGRADE: &[(u16, &str)] = &[
     ),
     (13, "root's links, sessions and batch jobs contain a hash of root's secret key that is quick to test"),
     (13, "a new link to a file also serves later content with the file's name"),
+    (13, "a policy that is written for MinIO has the size limits of other policies"),
 ];
 
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in

@@ -341,7 +341,10 @@ fn own_policy(call: &Call<'_>, text: &str) -> QueryResult<String> {
         text.to_owned()
     };
     check_new_policy(&text, PolicyKind::Session)?;
-    let checked = Document::parse(&text, PolicyKind::Session).and_then(|policy| policy.check_new(None));
+    let checked = Document::parse(&text, PolicyKind::Session).and_then(|policy| {
+        policy.check_level(PolicyKind::Session, call.store.topology().level)?;
+        policy.check_new(None)
+    });
     checked.map_err(IdentityError::from)?;
     Ok(text)
 }

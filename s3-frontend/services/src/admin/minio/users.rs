@@ -87,6 +87,9 @@ pub(super) async fn add(call: &Call<'_>, body: &mut RequestBody<'_>) -> MinioRes
     call.check_may_create_key(false)?;
     call.check_may_replace_secret_key()?;
     let name = required(call, "accessKey")?;
+    if call.caller.as_deref().is_some_and(|caller| caller.own_user() == Some(name)) {
+        call.refuse_if_denied(Action::ChangeMyPassword)?;
+    }
     let policies: Vec<&str> = new.policy.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
     if !policies.is_empty() {
         call.check_admin(Action::AttachUserOrGroupPolicy)?;

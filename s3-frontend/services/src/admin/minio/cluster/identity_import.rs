@@ -321,7 +321,8 @@ async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> 
     let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
     let mut refusals = Vec::new();
     for (at, (name, step)) in steps.iter().enumerate() {
-        let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root);
+        let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root)
+            .at_level(call.store.topology().level);
         let changes = apply(call, &mut edit, name, step)
             .and_then(|()| check_not_imported(&edit.take_replaced_keys(), &steps[at + 1..]))
             .and_then(|()| edit.into_changes())

@@ -86,6 +86,8 @@ counters! {
         bytes_moved_to_tiers,
         /// Bytes that have moved to disks: to a set of their storage class, back from a tier, or from a former server.
         bytes_moved_to_disks,
+        /// Bodies that a live migration has read twice, because their ETags look like an MD5 but do not match them.
+        migrated_false_etags,
         /// Versions that lifecycle rules have given another storage class.
         versions_transitioned,
         /// Requests to tiers, to the stores behind gateway buckets, and to former servers.

@@ -52,6 +52,9 @@ enum Check {
     ByReader,
     /// The bytes must have this MD5.
     Md5([u8; 16]),
+    /// The bytes must have this MD5 from an ETag, or else the MD5 of a second read. An ETag can look like an MD5
+    /// without being one, as those of MinIO with `--no-compat` do.
+    ETag([u8; 16]),
     /// The MD5 of the bytes is returned, and the caller checks it.
     ByCaller,
 }
@@ -70,19 +73,21 @@ fn etag_at_source(core: &Core, piece: &Piece) -> Option<(ETag, bool)> {
 async fn check_of(core: &Rc<Core>, piece: &Piece) -> Result<Check, Refusal> {
     match etag_at_source(core, piece) {
         None => Ok(Check::ByReader),
-        Some((etag, true)) => Ok(Check::Md5(etag.digest)),
-        Some((_, false)) => {
-            let mut digest = BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Md5);
-            let mut blocks = PiecesStream::new(core, [piece]);
-            while let Some(block) = blocks.next().await? {
-                for slice in block.chunks(64 << 10) {
-                    digest.update(slice);
-                    core.env.yield_if_needed().await;
-                }
-            }
-            Ok(Check::Md5(digest.finish(None, None)?.etag.digest))
+        Some((etag, true)) => Ok(Check::ETag(etag.digest)),
+        Some((_, false)) => read_md5(core, piece).await.map(Check::Md5),
+    }
+}
+
+async fn read_md5(core: &Rc<Core>, piece: &Piece) -> Result<[u8; 16], Refusal> {
+    let mut digest = BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Md5);
+    let mut blocks = PiecesStream::new(core, [piece]);
+    while let Some(block) = blocks.next().await? {
+        for slice in block.chunks(64 << 10) {
+            digest.update(slice);
+            core.env.yield_if_needed().await;
         }
     }
+    Ok(digest.finish(None, None)?.etag.digest)
 }
 
 /// Fetches a whole multipart body from the source server of a migration, and commits it in one batch if the
@@ -312,7 +317,9 @@ async fn write(
     let mut source = BlockReader::new(PiecesStream::new(core, [piece]));
     let mut digest = match check {
         Check::ByReader => BodyDigest::off(),
-        Check::Md5(_) | Check::ByCaller => BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Md5),
+        Check::Md5(_) | Check::ETag(_) | Check::ByCaller => {
+            BodyDigest::new(ETagDigest::Md5, None, ChecksumAlgorithm::Md5)
+        }
     };
     let written = if is_native && form != CopyForm::Plain {
         Box::pin(write_compressed(core, owner, data_key.as_ref(), size, &mut source, &mut digest)).await
@@ -324,13 +331,26 @@ async fn write(
     })?;
     let md5 = match check {
         Check::ByReader => None,
-        Check::Md5(_) | Check::ByCaller => digest.finish(None, None).ok().map(|digests| digests.etag.digest),
+        Check::Md5(_) | Check::ETag(_) | Check::ByCaller => {
+            digest.finish(None, None).ok().map(|digests| digests.etag.digest)
+        }
     };
-    if matches!(check, Check::Md5(expected) if md5 != Some(expected)) {
+    let is_intact = match check {
+        Check::ByReader | Check::ByCaller => Ok(true),
+        Check::ETag(stated) if md5 != Some(stated) => {
+            drop(source);
+            let is_same = Box::pin(read_md5(core, piece)).await.map(|again| md5 == Some(again));
+            count(&core.counters.migrated_false_etags, u64::from(matches!(is_same, Ok(true))));
+            is_same
+        }
+        Check::Md5(expected) | Check::ETag(expected) => Ok(md5 == Some(expected)),
+    };
+    if !matches!(is_intact, Ok(true)) {
         drop_part(core, &written).await;
+        is_intact?;
         let key = body.owner.key.escape_debug();
         return Err(ObjectError::Unavailable(format!(
-            "the former server has sent a body for {key} that does not match its ETag, or that differs between two reads"
+            "the former server has sent a body for {key} that differs between two reads"
         ))
         .into());
     }

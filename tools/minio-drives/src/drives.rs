@@ -22,6 +22,8 @@ pub struct Drives {
     pub(crate) pools: usize,
     pub(crate) static_key: Option<StaticKey>,
     pub(crate) large_folders: LargeFolders,
+    /// The name on the drives of the only bucket that is shown, and the name under which it is shown.
+    pub(crate) renamed: Option<(String, String)>,
     skipped: Vec<String>,
     /// The last path that was skipped because of a file system error, together with that error.
     pub(crate) failed: Option<String>,
@@ -119,6 +121,7 @@ impl Drives {
             pools: pools.len(),
             static_key: None,
             large_folders: LargeFolders::default(),
+            renamed: None,
             skipped,
             failed: None,
         })
@@ -136,9 +139,28 @@ impl Drives {
             pools: 0,
             static_key,
             large_folders: LargeFolders::default(),
+            renamed: None,
             skipped: Vec::new(),
             failed: None,
         }
+    }
+
+    /// Shows only the bucket `stored`, under the name `shown`. Such drives are only for reading.
+    pub fn with_bucket_as(self, stored: &str, shown: &str) -> io::Result<Drives> {
+        let (buckets, _) = self.buckets()?;
+        if buckets.iter().all(|bucket| bucket != stored) {
+            return Err(io::Error::other(format!("the drives have no bucket {stored}")));
+        } else if stored != shown && buckets.iter().any(|bucket| bucket == shown) {
+            return Err(io::Error::other(format!(
+                "the drives have a bucket {shown}, too; choose another name"
+            )));
+        }
+        Ok(Drives { renamed: Some((stored.to_owned(), shown.to_owned())), ..self })
+    }
+
+    /// Returns the name that `bucket` has on the drives.
+    pub fn stored_name<'n>(&'n self, bucket: &'n str) -> &'n str {
+        self.renamed.as_ref().filter(|(_, shown)| shown == bucket).map_or(bucket, |(stored, _)| stored)
     }
 
     /// The id of MinIO's deployment, which its admin API also reports.

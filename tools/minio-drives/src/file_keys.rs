@@ -4,10 +4,10 @@
 //! - A folder is only read as plain files if the caller asks for that, if it has a file, and if it is no part
 //!   of a drive of MinIO.
 //! - In FS mode, a file whose metadata cannot be read is an error, because the file may be compressed or
-//!   encrypted.
+//!   encrypted. So is a file without metadata that begins as such a file does.
 
 use crate::drives::Drives;
-use crate::encryption::StaticKey;
+use crate::encryption::{PACKAGE_BYTES, PACKAGE_CONTENT_BYTES, StaticKey};
 use crate::file_tree::{FileTree, TreeKind};
 use crate::files::{SYSTEM, found, may_exist};
 use crate::folder::Kind;
@@ -17,7 +17,7 @@ use crate::object::{Object, Store};
 use crate::stored_file::{NS_PER_SECOND, StoredFile};
 use crate::walk::is_bucket_name;
 use crate::xl_meta::{Part, Record};
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -31,7 +31,7 @@ impl Drives {
         let tree = FileTree::open(path, kind)?;
         if let Some(drive) = tree.root.ancestors().find(|folder| may_exist(&folder.join(SYSTEM))) {
             return Err(io::Error::other(format!(
-                "{} is a drive of MinIO, whose files may not have the bytes of its objects; name that folder, and leave out --into",
+                "{} is a drive of MinIO, whose files may not have the bytes of its objects; name that folder, and leave out --into, or select one of its buckets with --bucket",
                 drive.display()
             )));
         }
@@ -108,6 +108,12 @@ impl Drives {
             let Some(file) = tree.file(&path)? else { return Ok(key) };
             let has_metadata = matches!(tree.kind, TreeKind::FsMode) && bucket != SYSTEM;
             let described = if has_metadata { metadata(tree, &path)? } else { None };
+            if has_metadata && described.is_none() && may_be_encoded(&file, name)? {
+                return Err(io::Error::other(format!(
+                    "MinIO seems to have compressed or encrypted its file, which cannot be decoded without {SYSTEM}/buckets/{path}/fs.json; \
+                     restore that file, or upload the object with an S3 client"
+                )));
+            }
             let (record, parts) = describe(&file, described)?;
             (record, parts, Store::File(file))
         };
@@ -145,6 +151,27 @@ fn metadata(tree: &FileTree, path: &str) -> io::Result<Option<(Record, Vec<Part>
         io::Error::other(format!(
             "{path} is damaged; if MinIO neither compressed nor encrypted the object, remove that file to copy the object without its metadata"
         ))
+    })
+}
+
+/// Returns whether `file` begins like a body that MinIO has compressed or encrypted. A file whose `name` promises
+/// one of these formats of compression is taken as it is.
+fn may_be_encoded(file: &StoredFile, name: &str) -> io::Result<bool> {
+    let mut start = [0; 10];
+    if file.state.bytes < start.len() as u64 {
+        return Ok(false);
+    }
+    file.read(0..start.len() as u64)?.read_exact(&mut start)?;
+    Ok(match start {
+        [0xff, 6, 0, 0, magic @ ..] if [*b"S2sTwO", *b"sNaPpY"].contains(&magic) => {
+            ![".s2", ".sz", ".snappy"].iter().any(|extension| name.ends_with(extension))
+        }
+        // The header of an encrypted package: the version, the cipher, and the length of the content minus 1.
+        [0x20, 0 | 1, low, high, ..] => {
+            let content = u64::from(u16::from_le_bytes([low, high])) + 1;
+            content + (PACKAGE_BYTES - PACKAGE_CONTENT_BYTES) == file.state.bytes.min(PACKAGE_BYTES)
+        }
+        _ => false,
     })
 }
 

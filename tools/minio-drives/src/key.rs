@@ -86,6 +86,7 @@ struct Write {
 impl Drives {
     /// Reads the metadata of a key from all drives. If no drive stores the key, the result has no versions.
     pub fn key(&self, bucket: &str, name: &str) -> io::Result<Key> {
+        let bucket = self.stored_name(bucket);
         if let Some(tree) = &self.tree {
             return self.key_of_file(tree, bucket, name);
         }

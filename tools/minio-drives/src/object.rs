@@ -87,6 +87,10 @@ impl Object {
             obstacle = Some("its body is in a remote tier; start MinIO, and migrate from its URL".to_owned());
         }
         let mut headers = record.headers.clone();
+        // A form upload can store metadata under any name. MinIO does not send a name that HTTP does not allow.
+        headers.retain(|name, _| {
+            name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte))
+        });
         let key_of_etag = if method == Some(Method::S3) { key } else { None };
         let (etag, lacks_etag) = match (headers.remove("etag"), &store) {
             (None, Store::File(file)) => (file.state.fingerprint(), true),
@@ -149,10 +153,18 @@ impl Object {
         !self.frames.is_empty()
     }
 
-    /// Reads the whole body to verify its shards. If the object was stored with parity, this fails unless a
-    /// spare shard confirms that the shards used have the right indexes.
-    pub fn check_shards(&self) -> io::Result<()> {
-        let Store::Shards(layout, shards) = &self.store else { return Ok(()) };
+    /// Fails unless a read that reaches the end of the body proves the body intact, whatever its ETag is.
+    ///
+    /// Shards are read once more. If they were stored with parity, a spare shard must confirm that the shards used
+    /// have the right indexes. A file has checksums only if it is compressed or encrypted.
+    pub fn check_without_etag(&self) -> io::Result<()> {
+        let (layout, shards) = match &self.store {
+            Store::Shards(layout, shards) => (layout, shards),
+            Store::File(_) if !self.is_compressed() && self.key.is_none() => {
+                return Err(io::Error::other("its file has no other checksum"));
+            }
+            Store::File(_) | Store::Nothing => return Ok(()),
+        };
         let check = if layout.has_parity { Spare::Required } else { Spare::IfThereIsOne };
         for part in &layout.parts {
             io::copy(&mut erasure::read(layout, *part, shards, 0, check), &mut io::sink())?;

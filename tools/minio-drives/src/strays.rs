@@ -14,6 +14,10 @@ use std::path::Path;
 use uuid::Uuid;
 
 const NO_OBJECT: &str = "it belongs to no object";
+const PLAIN_FILE: &str = "it is a plain file that MinIO does not show, and is not copied; to copy it, move it to a folder \
+                          outside the drives, and copy that folder into another bucket with --from-disks and --into";
+/// The copy of `xl.meta` that MinIO keeps while it replaces a version.
+const META_BACKUP: &str = "xl.meta.bkp";
 
 /// A callback that receives a path and the reason why it is reported.
 type Report<'r> = &'r mut dyn FnMut(&Path, &str);
@@ -22,8 +26,20 @@ impl Drives {
     /// Reports the files in a bucket's folders that no key refers to. Symbolic links are not reported here,
     /// but by [`Drives::keys`].
     pub fn find_strays(&self, bucket: &str, report: Report<'_>) {
+        self.search(bucket, Wanted::Strays, report);
+    }
+
+    /// Like [`Drives::find_strays`], but leaves out the shards that MinIO has left behind, and so reads no key.
+    pub fn find_plain_files(&self, bucket: &str, report: Report<'_>) {
+        if !self.has_files() {
+            self.search(self.stored_name(bucket), Wanted::PlainFiles, report);
+        }
+    }
+
+    fn search(&self, bucket: &str, wanted: Wanted, report: Report<'_>) {
         for root in self.roots() {
-            Search { drives: self, bucket, top: &root.join(bucket), report }.visit(&root.join(bucket), false);
+            let top = &root.join(bucket);
+            Search { drives: self, bucket, top, wanted, report }.visit(top, false);
         }
     }
 
@@ -52,12 +68,20 @@ impl Drives {
     }
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Wanted {
+    Strays,
+    /// The strays that MinIO has not written in its present format.
+    PlainFiles,
+}
+
 /// A recursive search of a bucket's folder on one drive. The kernel's maximum path length bounds the depth of
 /// the recursion.
 struct Search<'s> {
     drives: &'s Drives,
     bucket: &'s str,
     top: &'s Path,
+    wanted: Wanted,
     report: Report<'s>,
 }
 
@@ -72,12 +96,16 @@ impl Search<'_> {
 
     fn list(&mut self, folder: &Path, has_body: bool) -> io::Result<()> {
         let mut key = None;
+        let only_plain = self.wanted == Wanted::PlainFiles;
         for entry in fs::read_dir(folder)? {
             let entry = entry?;
             let Some(kind) = found(entry.file_type())? else { continue };
             let name = entry.file_name();
             if kind.is_dir() {
                 let is_named = Uuid::try_parse_ascii(name.as_encoded_bytes()).is_ok_and(|id| {
+                    if only_plain {
+                        return true;
+                    }
                     // If the key cannot be read, assume that the folder belongs to it. The code that iterates
                     // over the keys reports unreadable keys.
                     let key = key.get_or_insert_with(|| self.drives.key(self.bucket, &self.key_at(folder)));
@@ -88,9 +116,16 @@ impl Search<'_> {
             }
             let is_meta = folder != self.top && [META, FREED_META, OLD_META].iter().any(|meta| name == *meta);
             let is_known = kind.is_symlink() || kind.is_file() && (is_meta || has_body && is_part(&name));
+            // The parts of an object from before 2020 lie beside its metadata, or in the subfolder `legacy`.
+            let is_old_part = || {
+                let key_folder =
+                    if folder.ends_with("legacy") { folder.parent().unwrap_or(folder) } else { folder };
+                is_part(&name) && [META, OLD_META].iter().any(|meta| may_exist(&key_folder.join(meta)))
+            };
+            let is_ignored = is_known || only_plain && (name == META_BACKUP || is_old_part());
             // Check that the file still exists, because its key may have just been removed.
-            if !is_known && may_exist(&entry.path()) {
-                (self.report)(&entry.path(), NO_OBJECT);
+            if !is_ignored && may_exist(&entry.path()) {
+                (self.report)(&entry.path(), if only_plain { PLAIN_FILE } else { NO_OBJECT });
             }
         }
         Ok(())

@@ -83,6 +83,7 @@ impl Drives {
 
     /// Returns the configuration documents of a bucket, keyed by their names in the S3 API.
     pub fn settings(&self, bucket: &str) -> io::Result<BTreeMap<&'static str, Vec<u8>>> {
+        let bucket = self.stored_name(bucket);
         if let Some(tree) = &self.tree {
             check_mounted(tree, bucket)?;
         }
@@ -105,6 +106,7 @@ impl Drives {
 
     /// Returns when a bucket was created, or `None` if that cannot be read.
     pub fn created_unix_ns(&self, bucket: &str) -> Option<i128> {
+        let bucket = self.stored_name(bucket);
         let fields = self.record(&format!("buckets/{bucket}/.metadata.bin")).ok()??;
         // MinIO stores a time as the extension 5 of MessagePack: seconds (8) and nanoseconds (4), big-endian.
         let (5, time) = fields["Created"].as_ext()? else { return None };
@@ -116,6 +118,7 @@ impl Drives {
     /// Returns the quota of a bucket as JSON, in the format of MinIO's admin API. The result is empty if the
     /// bucket never had a quota.
     pub fn quota(&self, bucket: &str) -> io::Result<Vec<u8>> {
+        let bucket = self.stored_name(bucket);
         let fields = self.record(&format!("buckets/{bucket}/.metadata.bin"))?.unwrap_or(rmpv::Value::Nil);
         Ok(fields["QuotaConfigJSON"].as_slice().unwrap_or_default().to_vec())
     }

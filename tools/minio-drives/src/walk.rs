@@ -51,7 +51,9 @@ impl Drives {
     /// Returns the names of the buckets, and separately the names that do not count as buckets, such as
     /// folders that exist on too few drives.
     pub fn buckets(&self) -> io::Result<(Vec<String>, Vec<String>)> {
-        if let Some(tree) = &self.tree {
+        if let Some((_, shown)) = &self.renamed {
+            return Ok((vec![shown.clone()], Vec::new()));
+        } else if let Some(tree) = &self.tree {
             return self.buckets_of_files(tree);
         }
         let mut buckets = BTreeSet::new();
@@ -103,7 +105,7 @@ impl Drives {
         let top = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
         Keys {
             drives: self,
-            bucket: bucket.to_owned(),
+            bucket: self.stored_name(bucket).to_owned(),
             prefix: prefix.to_owned(),
             from: prefix.into(),
             top: top.split_terminator('/').all(is_folder_name).then(|| top.to_owned()),

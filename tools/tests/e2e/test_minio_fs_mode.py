@@ -1,5 +1,6 @@
 """`bucketsctl migrate --from-disks` copies a volume in MinIO's FS mode, and only reads the volume. fs_mode.py builds the volumes."""
 
+import base64
 import json
 import os
 
@@ -7,6 +8,7 @@ import boto3
 import pytest
 
 from bucketsd import ACCESS_KEY, run
+from checksums import checksum
 from errors import refused
 from fs_mode import convert, empty_volume, put, write
 from guide_pages import steps_of
@@ -84,13 +86,65 @@ def test_each_object_that_cannot_be_decoded_is_named_and_not_copied(node, tmp_pa
     (volume / "missing").rmdir()
 
     _, messages = migrate(node, volume, "--finish", status=1)
-    reasons = {"compressed": "compressed", "sealed": "MINIO_KMS_SECRET_KEY", "of-client": "SSE-C", "rotten": "BadDigest", "link": "link"}
+    reasons = {"compressed": "compressed", "sealed": "MINIO_KMS_SECRET_KEY", "of-client": "SSE-C", "rotten": "checksum", "link": "link"}
     reasons |= {"damaged": "fs.json is damaged", "emptied": "fs.json is damaged", "unknown": "compressed", "short": "size"}
     assert all(f"photos/{key}" in messages for key in reasons), messages
     assert "link" in messages["linked"] and "is empty" in messages["unmounted"] and "is missing" in messages["missing"]
     _, messages = migrate(node, volume, "--bucket", "photos", status=1)
     assert all(why in messages[f"photos/{key}"] for key, why in reasons.items()), messages
     assert objects_of(node.client(), "photos") == {"good": bytes(100)}
+
+
+def s2_stream(data):
+    """One frame that stores `data` without compressing it."""
+    crc = int.from_bytes(base64.b64decode(checksum("CRC32C", data)))
+    masked = ((crc >> 15 | crc << 17) + 0xA282EAD8) % 2**32
+    return b"\xff\x06\0\0S2sTwO\x01" + (len(data) + 4).to_bytes(3, "little") + masked.to_bytes(4, "little") + data
+
+
+def test_a_compressed_file_is_checked_without_its_etag_and_never_becomes_the_object(node, tmp_path):
+    volume, data = empty_volume(tmp_path / "volume"), b"12345" * 1000
+    # Until February 2021, the ETag was the MD5 of the stream.
+    put(volume, "logs/old", s2_stream(data), COMPRESSED)
+    put(volume, "logs/rotten", s2_stream(data)[:-1] + b"!", COMPRESSED)
+    for name in ("undescribed", "by-hand.s2"):
+        write(volume / "logs" / name, s2_stream(data))
+    write(volume / "logs/sealed", b"\x20\0\x09\0" + bytes(12 + 10 + 16))
+    summary, messages = migrate(node, volume, status=1)
+    assert summary["falseEtags"] == 1 and set(messages) == {"logs/rotten", "logs/undescribed", "logs/sealed"}, messages
+    assert objects_of(node.client(), "logs") == {"old": data, "by-hand.s2": s2_stream(data)}
+
+
+def test_metadata_that_has_changed_alone_is_copied(node, tmp_path):
+    volume = empty_volume(tmp_path / "volume")
+    before = {"content-type": "text/old", "X-Amz-Meta-Owner": "ann", "X-Amz-Meta-Odd name": "1"}
+    for key in ("typed", "disowned", "same"):
+        put(volume, f"docs/{key}", b"x", before)
+    migrate(node, volume)
+    for key, old, new in (("typed", "text/old", "text/new"), ("disowned", "X-Amz-Meta-Owner", "other")):
+        described = volume / f".minio.sys/buckets/docs/{key}/fs.json"
+        described.write_text(described.read_text().replace(old, new))
+    assert migrate(node, volume, "--finish")[0]["versions"] == 2
+    heads = [node.client().head_object(Bucket="docs", Key=key) for key in ("typed", "disowned")]
+    assert [(head["ContentType"], head["Metadata"]) for head in heads] == [("text/new", {"owner": "ann"}), ("text/old", {})]
+
+
+def test_a_bucket_with_capitals_is_copied_under_another_name(node, tmp_path):
+    volume = empty_volume(tmp_path / "volume")
+    for bucket, resource in (("Scans", "Scans/*"), ("Wild", "Wi*"), ("other", "other/*")):
+        put(volume, f"{bucket}/2020/letter.pdf", bucket.encode(), {"content-type": "text/x-own"})
+        statement = {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": ["s3:GetObject"], "Resource": [f"arn:aws:s3:::{resource}"]}
+        write(volume / f".minio.sys/buckets/{bucket}/policy.json", json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode())
+    assert "--bucket Scans --into NAME" in migrate(node, volume, status=1)[1]["Scans"]
+    for flags in (["Scans", "--into", "other"], ["Gone", "--into", "scans"], ["Scans,Wild", "--into", "scans"]):
+        assert migrate(node, volume, "--bucket", *flags, status=1)[0] is None
+    migrate(node, volume, "--bucket", "Scans", "--into", "scans", "--finish")
+    assert "policy is left out" in migrate(node, volume, "--bucket", "Wild", "--into", "wild", status=1)[1]["wild"]
+    migrate(node, volume, "--bucket", "other", "--finish")
+    run("bucketsctl", "compare", "--from-disks", volume, "--bucket", "Scans", "--into", "scans", environment=node.environment(), check=True)
+    s3 = node.client()
+    assert objects_of(s3, "scans") == {"2020/letter.pdf": b"Scans"} and "scans/*" in s3.get_bucket_policy(Bucket="scans")["Policy"]
+    assert s3.head_object(Bucket="scans", Key="2020/letter.pdf")["ContentType"] == "text/x-own"
 
 
 @pytest.mark.long

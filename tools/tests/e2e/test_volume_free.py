@@ -40,6 +40,22 @@ def test_without_receipts_only_the_flag_removes_what_has_no_copy(tmp_path):
         assert not keys_on_drives(tmp_path)
 
 
+def test_freeing_is_not_done_before_the_conversion_has_ended(tmp_path):
+    with minio(tmp_path) as theirs:
+        theirs.create_bucket(Bucket="docs")
+        theirs.put_object(Bucket="docs", Key="key", Body=b"body")
+    # The link makes the job fail. Once the link is gone, no file is left to free or to name.
+    (link := tmp_path / "d1/docs/link").symlink_to("nowhere")
+    with node_on(tmp_path) as node:
+        job = wait_for_info(node.start(), "cannot read some keys").split("job resume ")[1].split(";")[0]
+        wait_until(lambda: "could not be taken over" in node.beside("job", "show", job, check=False))
+        link.unlink()
+        said = volume(node, "free", status=1).stdout
+        assert "has not ended" in said and "done" not in said and not keys_on_drives(tmp_path)
+        node.beside("job", "resume", job)
+        assert "done" in volume(node, "free").stdout and "being converted" not in attention(node)
+
+
 def test_a_version_that_appears_after_its_key_was_taken_over_stays(tmp_path):
     meta = tmp_path / "d1/history/key/xl.meta"
     with minio(tmp_path) as theirs:

@@ -30,7 +30,7 @@ pub(super) struct Version {
     /// The storage class, or `None` for `STANDARD`.
     #[serde(skip_serializing)]
     pub(super) storage_class: Option<String>,
-    /// The tags and the lock, as far as the listing shows them. `None` if it shows no metadata.
+    /// The tags, the lock and the metadata, as far as the listing shows them. `None` if it shows no metadata.
     #[serde(skip_serializing)]
     pub(super) attributes: Option<Attributes>,
 }

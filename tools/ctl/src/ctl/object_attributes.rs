@@ -1,6 +1,6 @@
-//! The tags and the lock of a version, which can change after the version was written.
+//! The tags, the lock and the metadata of a version, which can change after the version was written.
 
-use super::copy_headers::RETENTION;
+use super::copy_headers::{RETENTION, is_metadata};
 use buckets_client::sigv4::escape;
 use buckets_text::date::parse_rfc3339;
 use jiff::Timestamp;
@@ -11,6 +11,8 @@ use std::collections::BTreeMap;
 pub(super) struct Attributes {
     pub(super) tags: BTreeMap<String, String>,
     pub(super) tags_shown: TagsShown,
+    /// The headers that are metadata, by their lowercase names, in a form that is the same on all servers.
+    pub(super) metadata: BTreeMap<String, String>,
     pub(super) is_held: bool,
     /// The retention, even if it has ended.
     pub(super) retention: Option<Retention>,
@@ -56,11 +58,25 @@ impl Attributes {
         Attributes {
             tags: pairs.map(|(name, value)| (text(name), text(value))).collect(),
             tags_shown: TagsShown::All,
+            metadata: headers.clone().filter_map(comparable).collect(),
             is_held: header("x-amz-object-lock-legal-hold")
                 .is_some_and(|status| status.eq_ignore_ascii_case("ON")),
             retention: retention(),
             encryption: header("x-amz-server-side-encryption").map(str::to_owned),
         }
+    }
+
+    /// Returns whether `copy` has the metadata of this version.
+    pub(super) fn has_metadata_of(&self, copy: &Attributes) -> bool {
+        // Some servers send a value that is not ASCII in the encoding of RFC 2047.
+        let may_encode = |one: &str, other: &str| one.contains("=?") && !other.is_ascii();
+        let is_kept = |(name, value): (&String, &String)| {
+            let kept = copy.metadata.get(name);
+            kept.is_some_and(|kept| kept == value || may_encode(kept, value) || may_encode(value, kept))
+        };
+        // The copy of an object without a content type gets a default type.
+        let is_from_here = |name: &String| name == "content-type" || self.metadata.contains_key(name);
+        self.metadata.iter().all(is_kept) && copy.metadata.keys().all(is_from_here)
     }
 
     /// Returns the retention, unless it has ended.
@@ -73,4 +89,19 @@ impl Attributes {
         Vec::from_iter(self.tags.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))))
             .join("&")
     }
+}
+
+/// Returns a header of metadata without what servers change in it, or `None` for any other header. `Expires` is left
+/// out, because MinIO rewrites or drops its date.
+fn comparable((name, value): (&str, &str)) -> Option<(String, String)> {
+    let name = name.to_ascii_lowercase();
+    let value = match name.as_str() {
+        "expires" => return None,
+        "content-encoding" => {
+            Vec::from_iter(value.split(',').map(str::trim).filter(|one| *one != "aws-chunked")).join(",")
+        }
+        name if is_metadata(name) => Vec::from_iter(value.split_whitespace()).join(" "),
+        _ => return None,
+    };
+    (!value.is_empty()).then_some((name, value))
 }

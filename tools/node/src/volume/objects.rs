@@ -52,13 +52,13 @@ pub(super) fn described(version: &Version, object: &Object) -> Result<RemoteObje
         part_sizes: object.parts.clone(),
         ..listed(version)
     };
-    described.headers.extend(headers_of(object)?);
+    described.headers.extend(headers_of(object));
     described.headers.extend(tags_of(object).map(|tags| (TAGGING.to_owned(), tags)));
     Ok(described)
 }
 
 /// The metadata that clients cannot change without writing a new version.
-pub fn headers_of(object: &Object) -> Result<ObjectHeaders, String> {
+pub fn headers_of(object: &Object) -> ObjectHeaders {
     let mut headers = ObjectHeaders::new();
     for (name, value) in &object.headers {
         // Form uploads may have stored line breaks, which would corrupt the headers of a response.
@@ -70,12 +70,9 @@ pub fn headers_of(object: &Object) -> Result<ObjectHeaders, String> {
         } else {
             name.starts_with("x-amz-meta-") || PLAIN_HEADERS.contains(&name.as_str()) && !value.is_empty()
         };
-        if is_kept && name.contains(['\r', '\n', ':']) {
-            return Err("its metadata has a name that is not valid as a header name".to_owned());
-        }
         headers.extend(is_kept.then(|| (name.clone(), value)));
     }
-    Ok(headers)
+    headers
 }
 
 /// Returns the object's tags, sorted and uniformly escaped. MinIO stores tags exactly as the client wrote

@@ -147,7 +147,15 @@ pub(in crate::ctl) fn stored_buckets(
     let mut buckets = BTreeMap::new();
     for name in if named.is_empty() { all.clone() } else { named } {
         match all.contains(&name).then(|| stored_bucket(drives, &name)) {
-            Some(Ok(bucket)) => drop(buckets.insert(name, bucket)),
+            Some(Ok(mut bucket)) => {
+                if !rename_in_policy(&mut bucket, drives.stored_name(&name), &name) {
+                    report(
+                        &name,
+                        &"its policy is left out, because a resource has a wildcard in place of the former name",
+                    );
+                }
+                buckets.insert(name, bucket);
+            }
             Some(Err(why)) => report(&name, &why),
             None => report(&name, &"the drives have no such bucket"),
         }
@@ -166,6 +174,28 @@ fn stored_bucket(drives: &Drives, name: &str) -> Result<Bucket, String> {
         quota: parse_quota(&drives.quota(name).map_err(|error| error.to_string())?)?,
         ..Bucket::default()
     })
+}
+
+/// Replaces the bucket's name `stored` with `name` in the resources of its policy. If a resource does not have that
+/// name, a Deny could lose its reach, so the policy is removed and the result is `false`.
+fn rename_in_policy(bucket: &mut Bucket, stored: &str, name: &str) -> bool {
+    const ARN: &str = "arn:aws:s3:::";
+    if stored == name {
+        return true;
+    }
+    let Some(settings) = &mut bucket.settings else { return true };
+    let Some(policy) = settings.remove("policy") else { return true };
+    let mut text = policy.to_string();
+    let mut others = text.matches(ARN).count();
+    for end in ['/', '"'] {
+        let former = format!("{ARN}{stored}{end}");
+        others -= text.matches(&former).count() + text.matches(&format!("{ARN}*{end}")).count();
+        text = text.replace(&former, &format!("{ARN}{name}{end}"));
+    }
+    if others > 0 {
+        return false;
+    }
+    serde_json::from_str(&text).map(|policy| settings.insert("policy".to_owned(), policy)).is_ok()
 }
 
 /// Builds the `SourceBucket`s, with settings translated so that they have the same effect in Buckets.

@@ -6,6 +6,7 @@ use super::{ANSWER_TIMEOUT, from_disks};
 use crate::ctl::output::Consent;
 use crate::ctl::{CtlError, ServerArgs, bucket_name};
 use buckets_client::{AdminClient, AdminClientError};
+use buckets_s3_core::protocol::s3::names::is_bucket_name;
 use buckets_text::HttpUrl;
 use buckets_tools_node::keys::credentials::{self, CredentialsError};
 use std::path::{Path, PathBuf};
@@ -32,8 +33,9 @@ pub(super) struct TaskArgs {
     /// drives of all its pools. With --into, read a folder of plain files
     #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials", "live", "mirror", "paused", "delete"])]
     pub(super) from_disks: Vec<String>,
-    /// Copy the plain files in the folder of --from-disks into this bucket, which is created if it is missing
-    #[arg(long, value_name = "BUCKET", requires = "from_disks", conflicts_with_all = ["source", "bucket", "users", "free_source", "source_kms_key"])]
+    /// Copy the plain files in the folder of --from-disks into this bucket, which is created if it is missing.
+    /// With --bucket, copy that bucket of MinIO's drives under this name
+    #[arg(long, value_name = "BUCKET", requires = "from_disks", conflicts_with_all = ["source", "users", "free_source"])]
     pub(super) into: Option<String>,
     /// File with MinIO's static key for the encrypted data on its drives, as NAME:KEY [default:
     /// MINIO_KMS_SECRET_KEY]
@@ -120,12 +122,25 @@ pub(super) struct TaskArgs {
 }
 
 impl TaskArgs {
-    pub(super) fn open_source(&self, ca: Option<&Path>) -> Result<Source, CtlError> {
+    /// Opens the source. Afterwards, `bucket` has the names that the selected buckets get at the destination.
+    pub(super) fn open_source(&mut self, ca: Option<&Path>) -> Result<Source, CtlError> {
         if let Some(bucket) = &self.into {
-            return Ok(Source::Drives(Box::new(from_disks::open_plain(&self.from_disks, bucket)?)));
+            if !is_bucket_name(bucket) {
+                return Err(CtlError::Other(format!(
+                    "{bucket} cannot be the name of a bucket; use 3 to 63 lowercase letters, digits, dots and hyphens"
+                )));
+            }
+            match self.bucket.len() {
+                0 if self.source_kms_key.is_some() => {
+                    return Err(CtlError::Other("plain files need no --source-kms-key".to_owned()));
+                }
+                0 => return Ok(Source::Drives(Box::new(from_disks::open_plain(&self.from_disks, bucket)?))),
+                1 => {}
+                _ => return Err(CtlError::Other("--into takes only one --bucket".to_owned())),
+            }
         }
         let (Some(url), Some(file)) = (&self.source, &self.source_credentials) else {
-            let drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
+            let mut drives = from_disks::open(&self.from_disks, self.source_kms_key.as_deref())?;
             let unknown = match (self.free_source, self.source_is_stopped) {
                 (true, _) => UnknownMinio::RefuseToFree,
                 (false, false) => UnknownMinio::RefuseToCopy,
@@ -134,6 +149,12 @@ impl TaskArgs {
             from_disks::check_stopped(&drives, unknown)?;
             if self.free_source || !self.ignore_problems {
                 from_disks::check_complete(&drives, self.free_source)?;
+            }
+            if let (Some(into), [bucket]) = (&self.into, &mut self.bucket[..]) {
+                drives = drives
+                    .with_bucket_as(bucket, into)
+                    .map_err(|error| CtlError::Other(error.to_string()))?;
+                into.clone_into(bucket);
             }
             return Ok(Source::Drives(Box::new(drives)));
         };

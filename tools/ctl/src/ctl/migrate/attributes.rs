@@ -179,7 +179,7 @@ fn listed_tags(version: &Version) -> impl Iterator<Item = (&String, &String)> {
     version.attributes.iter().flat_map(|attributes| &attributes.tags)
 }
 
-fn attributes_of(found: &Response, tagging: Option<(String, String)>) -> Attributes {
+pub(super) fn attributes_of(found: &Response, tagging: Option<(String, String)>) -> Attributes {
     let headers = found.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
     Attributes::new(headers, &tagging.unwrap_or_default().1)
 }

@@ -51,6 +51,8 @@ pub(super) struct Step {
     pub(super) missing: Vec<Version>,
     /// Whether the current object is deleted after the copying. In a versioned bucket, the versions are kept.
     pub(super) deletes: bool,
+    /// Whether the destination already has a copy of the missing version, which is to be replaced.
+    pub(super) is_repeated: bool,
 }
 
 pub(super) const WRITTEN_HERE: &str =
@@ -97,7 +99,7 @@ pub(super) fn plan(source: &Key, here: &Key, may_delete: bool) -> Result<Option<
         _ => {}
     }
     let deletes = wanted.is_none() && (current.is_some() || !missing.is_empty());
-    Ok((deletes || !missing.is_empty()).then_some(Step { missing, deletes }))
+    Ok((deletes || !missing.is_empty()).then_some(Step { missing, deletes, is_repeated: false }))
 }
 
 /// Like [`plan`], for a key that MinIO wrote on its volume at or after the timestamp `known`. The destination
@@ -133,7 +135,7 @@ pub(super) fn plan_later_writes(
             "it was also written here; MinIO's version stays in its files, and you can start MinIO to read it",
         );
     }
-    Ok(Some(Step { missing, deletes }))
+    Ok(Some(Step { missing, deletes, is_repeated: false }))
 }
 
 /// Returns whether the ETags of a copy and of its original leave open that their bytes differ.
@@ -400,7 +402,7 @@ mod tests {
     /// The versions that are copied, and a `-` for a deletion.
     fn planned(source: &str, here: &str, may_delete: bool) -> Result<String, &'static str> {
         let step = plan(&original(source), &copies(here), may_delete)?;
-        Ok(step.map_or_else(String::new, |Step { missing, deletes }| {
+        Ok(step.map_or_else(String::new, |Step { missing, deletes, .. }| {
             let etags = missing.into_iter().map(|version| version.etag);
             etags.chain(deletes.then(|| "-".to_owned())).collect()
         }))

@@ -24,8 +24,9 @@ pub(in crate::ctl) struct CompareArgs {
     /// volume of MinIO that the node has converted in place
     #[arg(long, value_name = "PATTERN", num_args = 1.., conflicts_with_all = ["source", "source_credentials"])]
     from_disks: Vec<String>,
-    /// Compare the plain files in the folder of --from-disks with this bucket
-    #[arg(long, value_name = "BUCKET", requires = "from_disks", conflicts_with_all = ["source", "bucket", "users", "source_kms_key"])]
+    /// Compare the plain files in the folder of --from-disks with this bucket. With --bucket, compare that bucket
+    /// of MinIO's drives with this one
+    #[arg(long, value_name = "BUCKET", requires = "from_disks", conflicts_with_all = ["source", "users"])]
     into: Option<String>,
     /// File with MinIO's static key for the encrypted data on its drives, as NAME:KEY [default:
     /// MINIO_KMS_SECRET_KEY]
@@ -77,7 +78,7 @@ struct Verdict {
 }
 
 pub(in crate::ctl) fn run(args: CompareArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
-    let task = TaskArgs {
+    let mut task = TaskArgs {
         source: args.source,
         source_credentials: args.source_credentials,
         from_disks: args.from_disks,

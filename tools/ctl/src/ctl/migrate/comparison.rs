@@ -60,6 +60,12 @@ impl Comparison {
         }
     }
 
+    /// Sets the counts back to `earlier`, before the same keys are compared again.
+    pub(super) fn rewind(&self, earlier: Compared) {
+        self.keys.store(earlier.keys, Ordering::Relaxed);
+        self.versions.store(earlier.versions, Ordering::Relaxed);
+    }
+
     /// Notes that the keys of `bucket` after the key `after` may not all have been compared.
     pub(super) fn note_unfinished(&self, bucket: &str, after: String) {
         let mut unfinished = lock(&self.unfinished);
@@ -260,8 +266,12 @@ fn difference(step: &Step, there: &Key, here: &Key) -> (String, String) {
     let Some(first) = step.missing.first() else {
         return (String::new(), "it is deleted at the source, but not here".to_owned());
     };
-    let has_copy = there.pairs(here).iter().any(|(original, _)| *original == first);
+    let pairs = there.pairs(here);
+    let has_copy = pairs.iter().any(|(original, _)| *original == first);
     let why = match here.current() {
+        Some(current) if pairs.contains(&(first, current)) && step.missing.len() == 1 => {
+            "it has other metadata here"
+        }
         _ if has_copy => "it is the current version at the source, but not here",
         Some(_) if first.version_id.is_empty() => "the object here is not the one that the source has now",
         _ => "it is missing here",

@@ -4,7 +4,7 @@
 //! - A version is written only if the destination's current object is still the one that was listed, or the
 //!   one that this run wrote last.
 //! - A body that is copied in one request becomes an object only if it matches the MD5 ETag or checksum that
-//!   the source reports, if the source reports one.
+//!   the source reports, if the source reports one. [`false_etags`](super::false_etags) has the exception.
 //! - A multipart copy is completed only if its ETag equals the source's ETag, or if two reads of the source
 //!   yield the same ETag. Copies with SSE-KMS are exempt from this check.
 //! - A file for which no ETag is known is read once, and each request has a checksum of what was read.
@@ -47,6 +47,9 @@ pub(super) const KMS_KEY: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 pub(super) struct Links<'a> {
     pub(super) source: Reader<'a>,
     pub(super) destination: S3Connection<'a>,
+    /// Whether the last body that was copied in one request did not match its ETag. The next body is then hashed
+    /// before it is sent, which saves a request that would probably fail.
+    pub(super) expects_false_etag: bool,
 }
 
 /// A version to copy. Its key is the same on both sides.
@@ -64,7 +67,11 @@ pub(super) struct Original<'o> {
 impl<'a> Migration<'a> {
     /// Creates the connections for one thread. Each is opened by its first request.
     pub(super) fn links(&self) -> Links<'a> {
-        Links { source: self.source.reader(), destination: S3Connection::new(self.destination) }
+        Links {
+            source: self.source.reader(),
+            destination: S3Connection::new(self.destination),
+            expects_false_etag: false,
+        }
     }
 
     /// Deletes the destination's object if it has this ETag, after confirming that the source has no such
@@ -118,12 +125,7 @@ impl<'a> Migration<'a> {
         links: &mut Links<'a>,
         original: &Original<'_>,
     ) -> Result<String, AdminClientError> {
-        let copied = if original.is_in_parts() {
-            self.copy_in_parts(links, original)
-        } else {
-            self.attempt(links, |links| self.copy_whole(links, original))
-        };
-        let error = match copied {
+        let error = match self.write_copy(links, original) {
             Err(error) => error,
             copied => return copied,
         };
@@ -144,13 +146,32 @@ impl<'a> Migration<'a> {
         }
     }
 
-    /// Copies a body in one request.
-    fn copy_whole(&self, links: &mut Links<'a>, original: &Original<'_>) -> Result<String, AdminClientError> {
+    /// Like [`Migration::copy`], but does not search for the copy after an error. That search would mistake an
+    /// earlier copy of the same version for the new copy.
+    pub(super) fn write_copy(
+        &self,
+        links: &mut Links<'a>,
+        original: &Original<'_>,
+    ) -> Result<String, AdminClientError> {
+        if original.is_in_parts() {
+            self.copy_in_parts(links, original)
+        } else {
+            self.copy_checked(links, original)
+        }
+    }
+
+    /// Copies a body in one request. The body must have the MD5 `md5`, or by default the MD5 in its ETag.
+    pub(super) fn copy_whole(
+        &self,
+        links: &mut Links<'a>,
+        original: &Original<'_>,
+        md5: Option<&[u8]>,
+    ) -> Result<String, AdminClientError> {
         let path = original.path;
         let found = links.source.begin(path, original.version)?;
         let mut headers = original.describe(&links.source, &found)?;
         headers.push(original.condition());
-        let checksums = checksums(&found);
+        let checksums = checksums(&found, md5);
         let has_checksum = !checksums.is_empty();
         headers.extend(checksums);
         let headers = borrowed(&headers);
@@ -398,13 +419,15 @@ pub(super) fn stated_md5(found: &Response) -> Option<Vec<u8>> {
     hex::decode(etag_of(found)).ok().filter(|md5| md5.len() == 16 && !has_kms_key(found))
 }
 
-/// Returns the checksums that the source reports for a whole body, as headers for an upload.
-fn checksums(found: &Response) -> Headers {
+/// Returns the checksums that the source reports for a whole body, as headers for an upload. `md5` replaces the
+/// MD5 in the ETag.
+fn checksums(found: &Response, md5: Option<&[u8]>) -> Headers {
     let is_checksum = |(name, value): &&(String, String)| {
         name.starts_with("x-amz-checksum-") && name != "x-amz-checksum-type" && !value.contains('-')
     };
     let mut checksums: Headers = found.headers.iter().find(is_checksum).cloned().into_iter().collect();
-    checksums.extend(stated_md5(found).map(|md5| ("content-md5".to_owned(), STANDARD.encode(md5))));
+    let md5 = md5.map(<[u8]>::to_vec).or_else(|| stated_md5(found));
+    checksums.extend(md5.map(|md5| ("content-md5".to_owned(), STANDARD.encode(md5))));
     checksums
 }
 

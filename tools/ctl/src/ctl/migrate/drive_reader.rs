@@ -124,11 +124,6 @@ impl<'a> DriveReader<'a> {
 
     pub(super) fn head(&self, version: &Version) -> Result<Response, AdminClientError> {
         let object = self.object(version)?;
-        // A form upload may have stored a header name that would corrupt the HTTP request, so such names are
-        // rejected.
-        if object.headers.keys().any(|name| name.contains(['\r', '\n', ':'])) {
-            return Err(unreadable("its metadata has a name that is not valid as a header name"));
-        }
         let shown = |(name, value): (&String, &String)| {
             let value = value.replace(['\r', '\n'], " ");
             let value = match name.as_str() {

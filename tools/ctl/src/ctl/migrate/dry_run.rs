@@ -1,18 +1,15 @@
 //! `bucketsctl migrate --dry-run`: finds the versions that cannot be copied.
 //!
 //! What must hold: the source receives the same kinds of requests as in a real run, and each body that would
-//! be copied in one request is checked against the MD5 in its ETag, if the ETag is an MD5. Nothing is
+//! be copied in one request is compared with the MD5 in its ETag, if the ETag looks like an MD5. Nothing is
 //! written.
 
 use super::Migration;
 use super::compare::Step;
-use super::copy::{ENCRYPTION, Links, Original, etag_of, etag_of_parts, stated_md5};
-use super::drive_reader::unreadable;
+use super::copy::{ENCRYPTION, Links, Original, etag_of, etag_of_parts};
 use super::source::Reader;
 use crate::ctl::listing::Version;
-use buckets_client::{AdminClientError, BodyBlocks};
-use buckets_engine::api::ChecksumAlgorithm;
-use buckets_engine::digest::ChecksumHasher;
+use buckets_client::AdminClientError;
 use std::sync::atomic::Ordering;
 
 /// A copy that a real run would have made.
@@ -50,13 +47,9 @@ impl<'a> Migration<'a> {
     fn read_whole(&self, source: &mut Reader<'_>, original: &Original<'_>) -> Result<(), AdminClientError> {
         let found = source.begin(original.path, original.version)?;
         original.describe(source, &found)?;
-        let md5 = self.read_body(source)?;
-        match stated_md5(&found) {
-            Some(stated) if hex::encode(&stated) != md5 => {
-                Err(unreadable("its bytes do not have the MD5 that its ETag specifies"))
-            }
-            _ => Ok(()),
-        }
+        let md5 = self.md5_unless_etag(source, original.version, &found)?;
+        self.tally.false_etags.fetch_add(u64::from(md5.is_some()), Ordering::Relaxed);
+        Ok(())
     }
 
     /// Reads a multipart object part by part, and returns the value for [`Foreseen::etag_of_parts`].
@@ -73,23 +66,10 @@ impl<'a> Migration<'a> {
         for bytes in self.parts(links, original, &found)? {
             etags.push(self.attempt(links, |links| {
                 links.source.begin_range(path, version, etag_of(&found), start..start + bytes)?;
-                self.read_body(&mut links.source)
+                self.read_md5(&mut links.source).map(hex::encode)
             })?);
             start += bytes;
         }
         Ok(found.header(ENCRYPTION).is_none().then(|| etag_of_parts(&etags)))
-    }
-
-    /// Reads the body that `source` has opened, and returns its MD5 in hex.
-    fn read_body(&self, source: &mut Reader<'_>) -> Result<String, AdminClientError> {
-        let mut md5 = ChecksumHasher::new(ChecksumAlgorithm::Md5);
-        loop {
-            let block = source.next_block()?;
-            if block.is_empty() {
-                return Ok(hex::encode(md5.finish()));
-            }
-            self.pass(block.len()).map_err(unreadable)?;
-            md5.update(block);
-        }
     }
 }

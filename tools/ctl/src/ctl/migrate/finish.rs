@@ -106,8 +106,10 @@ impl Migration<'_> {
             return Ok(());
         }
         let problems = self.summary().problems;
+        let of_other_buckets = self.comparison.result().unwrap_or_default();
         // Returns whether the comparison has changed the bucket. Fails if the bucket differs from its source.
         let compare = |from: &FormerServer, job: Option<&BatchJob>| {
+            self.comparison.rewind(of_other_buckets);
             let has_copied = self.copy_last_writes(bucket, from, job);
             let differs = self.summary().problems > problems && !args.ignore_problems;
             if differs { Err(BUCKETS_DIFFER.to_owned()) } else { Ok(has_copied) }

@@ -14,7 +14,7 @@ use super::Migration;
 use super::compare::{self, plan};
 use super::copy::{Links, Original};
 use super::dry_run::Foreseen;
-use super::read_back::{OTHER_ETAG, differ_in_content};
+use super::read_back::check_etag_of_parts;
 use super::source::Reader;
 use crate::ctl::configuration::SourceBucket;
 use buckets_minio_drives::{Drives, Key};
@@ -41,8 +41,9 @@ impl<'a> Migration<'a> {
             }
             let mut there = reader.listed();
             for Foreseen { original, etag_of_parts } in foreseen {
-                if etag_of_parts.as_ref().is_some_and(|etag| differ_in_content(&original.etag, etag)) {
-                    return Err(format!("version {}: {OTHER_ETAG}", original.version_id));
+                if let Some(etag) = etag_of_parts {
+                    check_etag_of_parts(&links.source, original, etag)
+                        .map_err(|error| format!("version {}: {error}", original.version_id))?;
                 }
                 there.leave_out(original);
             }

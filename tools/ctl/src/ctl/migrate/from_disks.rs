@@ -20,11 +20,6 @@ const KEY_VARIABLE: &str = "MINIO_KMS_SECRET_KEY";
 /// Opens the only folder in `folders` as the plain files of `bucket`. The folder's name is no pattern.
 pub(super) fn open_plain(folders: &[String], bucket: &str) -> Result<Drives, CtlError> {
     let [folder] = folders else { return Err(CtlError::Other("--into takes only one folder".to_owned())) };
-    if !buckets_s3_core::protocol::s3::names::is_bucket_name(bucket) {
-        return Err(CtlError::Other(format!(
-            "{bucket} cannot be the name of a bucket; use 3 to 63 lowercase letters, digits, dots and hyphens"
-        )));
-    }
     Drives::open_plain(Path::new(folder), bucket)
         .map_err(|error| CtlError::Other(format!("{folder}: {error}")))
 }

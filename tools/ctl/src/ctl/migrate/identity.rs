@@ -45,9 +45,11 @@ impl ServerIdentity {
         };
         let buckets = listing::buckets(&listed.body).into_iter().flatten();
         identity.created = buckets.filter_map(|(name, created)| Some((name, created?))).collect();
-        // A proxy may replace the header, but leaves the name of MinIO's owner.
-        if matches!(listed.header("server"), Some("MinIO" | "Buckets"))
-            || element(&listed.body, "DisplayName").is_some_and(|name| name == "minio")
+        // An old MinIO adds `/RELEASE` to the header. A proxy may replace the header, but leaves the name of MinIO's owner.
+        if matches!(
+            listed.header("server").and_then(|name| name.split('/').next()),
+            Some("MinIO" | "Buckets")
+        ) || element(&listed.body, "DisplayName").is_some_and(|name| name == "minio")
         {
             let info = match client.send("GET", "/minio/admin/v3/info", &[], b"") {
                 // Without its id, the source would get another record, which lacks what was removed here.

@@ -259,6 +259,7 @@ impl<'a> Migration<'a> {
         };
         plan(there, here, self.may_delete) == Ok(None)
             && there.pairs(here).iter().all(is_equal)
+            && self.may_differ_in_metadata((bucket, mode), there, here).is_none()
             && (!looks_for_removed || there.copies_of_removed(here).is_empty())
     }
 
@@ -296,6 +297,10 @@ impl<'a> Migration<'a> {
                 }
                 Err((prefix, why)) => self.report(&format!("{}/{prefix}", bucket.name), why),
             }
+        }
+        // A run with `--finish` searches only during its comparison, unless it is a dry run, which has none.
+        if mode == Mode::Compare || !self.is_final || self.is_dry_run {
+            drives.find_plain_files(&bucket.name, &mut |path, why| self.report(&path.to_string_lossy(), why));
         }
         if mode == Mode::Compare { here.skip_to(None, only_here).map(drop) } else { Ok(()) }
     }
@@ -366,7 +371,12 @@ impl<'a> Migration<'a> {
             }
         }
         let lacks_archived = self.leave_out_archived(links, (bucket, &key), path, &mut there, &here)?;
-        let step = plan(&there, &here, self.may_delete && mode == Mode::Copy);
+        let step = match plan(&there, &here, self.may_delete && mode == Mode::Copy) {
+            Ok(None) => Ok(self
+                .step_for_metadata(links, (bucket, mode), path, &there, &here)
+                .map_err(|error| error.to_string())?),
+            step => step,
+        };
         if pass == Pass::Everything || step != Ok(None) {
             self.count(mode, &there, &here);
         }
@@ -428,8 +438,9 @@ impl<'a> Migration<'a> {
     /// Counts a compared key, and its delete markers and storage classes that are not copied.
     fn count(&self, mode: Mode, there: &Key, here: &Key) {
         if mode != Mode::Copy {
-            // The destination has checked each plain file against a checksum.
-            return self.comparison.count(there, here, self.reads_twice || self.source.is_plain());
+            // The destination has checked each plain file against a checksum, and each body of a live migration.
+            let is_checked = self.reads_twice || self.source.is_plain() || mode != Mode::Compare;
+            return self.comparison.count(there, here, is_checked);
         }
         self.tally.keys.fetch_add(1, Ordering::Relaxed);
         self.tally.left_out_markers.fetch_add(there.left_out_markers as u64, Ordering::Relaxed);
@@ -447,7 +458,14 @@ impl<'a> Migration<'a> {
         client: &AdminClient,
         listing: Listing<'_>,
     ) -> impl FnMut(Option<&Marker>) -> Result<Page, String> + Send {
-        move |after| self.retry(|| Page::fetch(client, &listing, after)).map_err(|error| error.to_string())
+        let fetch = move |after: Option<&Marker>| match Page::fetch(client, &listing, after) {
+            // MinIO uses the names of metadata as names of XML elements, even if that makes the page ill-formed.
+            Err(AdminClientError::Answer { .. }) if listing.has_metadata => {
+                Page::fetch(client, &Listing { has_metadata: false, ..listing }, after)
+            }
+            fetched => fetched,
+        };
+        move |after| self.retry(|| fetch(after)).map_err(|error| error.to_string())
     }
 
     /// Returns a function that fetches the pages of a listing at the destination, with their metadata.

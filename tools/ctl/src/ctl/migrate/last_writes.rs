@@ -13,7 +13,7 @@ use super::compare::{Key, second};
 use super::comparison::REMOVED_THERE;
 use super::copy::Links;
 use super::drive_reader::listed_time;
-use super::key_plan::{Job, Live, Mode, NEWER_BUCKET, doubted};
+use super::key_plan::{Job, Live, Mode, NEWER_BUCKET, Pass, doubted};
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::Version;
 use buckets_admin_api::{
@@ -35,6 +35,8 @@ const NEWEST_GONE_THERE: &str = "the source has removed its newest version or de
                                  or keep it with --ignore-problems";
 const UNKNOWN: &str = "it differs from the source, and no record tells which side has changed it, because it was migrated \
                        before the upgrade was finished; make both sides agree, or keep this state with --ignore-problems";
+const OTHER_METADATA: &str = "the source has replaced its metadata; upload it there once more, or keep the metadata here \
+                              with --ignore-problems";
 const NO_TRACE: &str = "the source has neither a version nor a delete marker of it";
 const EMPTIED: &str = "the bucket at the source is empty";
 const TOO_MANY_VERSIONS: &str = "the source does not list it, and it has too many versions to be copied";
@@ -100,11 +102,15 @@ impl<'a> Migration<'a> {
         live.has_all_keys
             && outline(there) == outline(here)
             && there.objects().iter().zip(here.objects()).all(is_same)
+            && self.may_differ_in_metadata((bucket, Mode::CatchUp(live)), there, here).is_none()
     }
 
     /// Lets the deployment copy what only the source has changed in a key, and fails with any other difference.
     pub(super) fn catch_up(&self, links: &mut Links<'a>, job: Job<'_>, live: Live) -> Result<(), String> {
         let Job { bucket, ref key, ref there, .. } = job;
+        if job.pass == Pass::Everything {
+            self.comparison.count(there, &Key::default(), true);
+        }
         let mut versions = if bucket.has_versions() { former_versions(there) } else { Vec::new() };
         let has_too_many = versions.len() > FORMER_VERSIONS_MAX;
         if has_too_many {
@@ -126,7 +132,18 @@ impl<'a> Migration<'a> {
             CatchUp::Settled if has_too_many && self.find_here(bucket, key)?.objects().len() < 2 => {
                 return Err(TOO_MANY_VERSIONS.to_owned());
             }
-            CatchUp::Settled => return self.follow_removed_versions(links, &job, live, &path, false),
+            CatchUp::Settled => {
+                if let Some(here) = &job.here {
+                    let step = self
+                        .step_for_metadata(links, (bucket, job.mode), &path, there, here)
+                        .map_err(|error| error.to_string());
+                    // A client may have replaced or deleted the object since the listing.
+                    if step != Ok(None) && self.find_here(bucket, key)?.current() == here.current() {
+                        return Err(step.err().unwrap_or_else(|| OTHER_METADATA.to_owned()));
+                    }
+                }
+                return self.follow_removed_versions(links, &job, live, &path, false);
+            }
             CatchUp::Conflict => return Err(BOTH_CHANGED.to_owned()),
             CatchUp::Unknown => return self.judge_by_time(links, &job, live, &path),
             CatchUp::Removed => self.follow_removal(links, &job, &path)?,

@@ -7,6 +7,9 @@
 //! - This command copies no object to a bucket that is or was migrated live, because that would bring back
 //!   objects that applications have deleted.
 
+use super::comparison::Compared;
+use super::open_uploads::BEFORE_SWITCH;
+use super::unlisted::Searched;
 use super::{Migration, Summary, TaskArgs};
 use crate::ctl::configuration::SourceBucket;
 use crate::ctl::listing::{Listing, Page};
@@ -25,6 +28,14 @@ struct LiveSummary {
     buckets: Vec<String>,
     /// The number of keys whose last changes at the source `--finish` has copied.
     late_keys: u64,
+    /// The number of multipart uploads that the source lists as open. It may have more.
+    open_uploads: usize,
+    /// Present only after a search for keys that MinIO does not list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    search: Option<Searched>,
+    /// Present only after a comparison.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compared: Option<Compared>,
     /// The number of problems. Each one is described on standard error.
     problems: u64,
     is_interrupted: bool,
@@ -73,7 +84,22 @@ impl Migration<'_> {
         };
         let lacking_bytes = (lacking_bytes > 0).then_some(lacking_bytes);
         let late_keys = self.tally.late_keys.load(Ordering::Relaxed);
-        let summary = LiveSummary { buckets, late_keys, problems, is_interrupted, is_dry_run, lacking_bytes };
+        // A source that has not been compared may be gone for good.
+        let compared = self.comparison.result();
+        let may_ask = !is_interrupted && (!args.finish || compared.is_some() && problems == 0);
+        let open_uploads = if may_ask { self.tell_open_uploads(&buckets) } else { 0 };
+        let search = self.search.result();
+        let summary = LiveSummary {
+            buckets,
+            late_keys,
+            open_uploads,
+            search,
+            compared,
+            problems,
+            is_interrupted,
+            is_dry_run,
+            lacking_bytes,
+        };
         out.show(&summary, |out| {
             let what = match (args.finish, is_dry_run) {
                 (true, true) => "would finish",
@@ -84,8 +110,13 @@ impl Migration<'_> {
             if late_keys > 0 {
                 writeln!(out, "copied the changes of {late_keys} keys that reached the source late")?;
             }
+            search.map_or(Ok(()), |search| search.write(out))?;
+            compared.map_or(Ok(()), |compared| compared.write(out))?;
             for bucket in &summary.buckets {
                 writeln!(out, "{what} the live migration of {bucket}")?;
+            }
+            if !args.finish && !summary.buckets.is_empty() {
+                writeln!(out, "{BEFORE_SWITCH}")?;
             }
             next.iter().try_for_each(|line| writeln!(out, "{line}"))
         })?;

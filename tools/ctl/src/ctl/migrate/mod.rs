@@ -15,6 +15,7 @@
 mod args;
 mod attributes;
 mod bucket_list;
+mod changed_metadata;
 mod compare;
 mod compare_command;
 mod comparison;
@@ -23,6 +24,7 @@ mod copy;
 mod drive_reader;
 mod dry_run;
 mod encryption;
+mod false_etags;
 mod finish;
 mod former_users;
 mod free;
@@ -33,6 +35,7 @@ mod keys;
 mod last_writes;
 pub(super) mod later_writes;
 mod live;
+mod open_uploads;
 mod origins;
 mod read_back;
 mod records;
@@ -108,7 +111,7 @@ struct Migration<'a> {
 }
 
 pub(super) fn run(
-    MigrateArgs { task: args, server }: MigrateArgs,
+    MigrateArgs { task: mut args, server }: MigrateArgs,
     out: &mut Output<'_>,
 ) -> Result<Exit, CtlError> {
     let ca = server.access.ca.clone();

@@ -3,12 +3,11 @@
 use super::Migration;
 use super::copy::{ENCRYPTION, KMS_KEY, Links, has_kms_key, kept_headers};
 use super::drive_reader::{TAGGING, unreadable};
+use super::source::Reader;
 use crate::ctl::copy_headers::{RETENTION, retained_until, tagging};
 use crate::ctl::listing::Version;
 use buckets_client::{AdminClientError, BodyBlocks, Response, S3Request};
 use std::collections::BTreeSet;
-
-pub(super) const OTHER_ETAG: &str = "its copy has another ETag: either it is damaged on the drives, or one of the two servers computes ETags without MD5";
 
 impl<'a> Migration<'a> {
     /// Reads the copy back, and fails unless its headers, tags and bytes match the original. A dry run ignores
@@ -33,11 +32,8 @@ impl<'a> Migration<'a> {
         }
         // If MinIO's drives have no redundant shard left, only the ETag reveals that a shard was decoded in
         // the wrong position. The byte comparison below would see the same wrong bytes on both sides.
-        if expected.header(ENCRYPTION).is_none()
-            && !has_kms_key(&found)
-            && differ_in_content(&original.etag, &copy.etag)
-        {
-            return Err(unreadable(OTHER_ETAG));
+        if expected.header(ENCRYPTION).is_none() && !has_kms_key(&found) {
+            check_etag_of_parts(&links.source, original, &copy.etag)?;
         }
         let tags = |header: Option<(String, String)>| -> BTreeSet<String> {
             header.iter().flat_map(|(_, tags)| tags.split('&')).map(str::to_owned).collect()
@@ -78,8 +74,22 @@ impl<'a> Migration<'a> {
     }
 }
 
+/// Fails if the multipart ETag `of_copy` contradicts the ETag of `original`, unless spare shards confirm the body.
+pub(super) fn check_etag_of_parts(
+    source: &Reader<'_>,
+    original: &Version,
+    of_copy: &str,
+) -> Result<(), AdminClientError> {
+    if !differ_in_content(&original.etag, of_copy) {
+        return Ok(());
+    }
+    source
+        .check_stored_form(original)
+        .map_err(|why| unreadable(format!("its copy has another ETag, and {why}")))
+}
+
 /// Returns whether two multipart ETags have the same number of parts but different digests.
-pub(super) fn differ_in_content(one: &str, other: &str) -> bool {
+fn differ_in_content(one: &str, other: &str) -> bool {
     one.split_once('-')
         .zip(other.split_once('-'))
         .is_some_and(|(one, other)| one.1 == other.1 && one.0 != other.0)

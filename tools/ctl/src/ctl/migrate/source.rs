@@ -11,6 +11,7 @@ use crate::ctl::listing::Version;
 use crate::ctl::target::variable;
 use buckets_client::{AdminClient, AdminClientError, BodyBlocks, Response, S3Connection, S3Request};
 use buckets_minio_drives::Drives;
+use buckets_s3_core::protocol::s3::names::is_bucket_name;
 use std::fmt::Display;
 use std::ops::Range;
 
@@ -49,10 +50,20 @@ impl Source {
         named: Vec<String>,
         report: &dyn Fn(&str, &dyn Display),
     ) -> Result<Vec<SourceBucket>, CtlError> {
-        match self {
-            Source::Server(client) => source_buckets(client, named, report),
-            Source::Drives(drives) => stored_buckets(drives, named, report),
+        let mut buckets = match self {
+            Source::Server(client) => source_buckets(client, named, report)?,
+            Source::Drives(drives) => stored_buckets(drives, named, report)?,
+        };
+        for SourceBucket { name, .. } in
+            buckets.extract_if(.., |bucket| bucket.is_of_minio() && !is_bucket_name(&bucket.name))
+        {
+            let why = format!(
+                "no bucket can have this name here; copy it from the drives of the stopped MinIO with \
+                 `--bucket {name} --into NAME`, and name the other buckets with --bucket"
+            );
+            report(&name, &why);
         }
+        Ok(buckets)
     }
 
     /// Returns whether each object is one file, as in a folder of plain files and in MinIO's FS mode.
@@ -93,6 +104,15 @@ impl Reader<'_> {
     /// Returns whether `version` is a file for which no ETag is known.
     pub(super) fn lacks_etag(&self, version: &Version) -> bool {
         matches!(self, Reader::Drives(drives) if drives.object(version).is_ok_and(|object| object.lacks_etag))
+    }
+
+    /// Fails unless the checksums on MinIO's drives confirm the body of `version` without its ETag. A server checks
+    /// its own drives.
+    pub(super) fn check_stored_form(&self, version: &Version) -> Result<(), AdminClientError> {
+        match self {
+            Reader::Server(..) => Ok(()),
+            Reader::Drives(drives) => drives.object(version)?.check_without_etag().map_err(unreadable),
+        }
     }
 
     /// Returns whether the key has a current object. Only `NoSuchKey` proves that it has none, because a

@@ -25,6 +25,8 @@ pub(super) struct Tally {
     pub(super) deleted_versions: AtomicU64,
     /// The number of copies whose tags or locks were brought up to date.
     pub(super) updated: AtomicU64,
+    /// The number of copied bodies that do not have the MD5 that their ETags seem to state.
+    pub(super) false_etags: AtomicU64,
     /// The number of keys whose last changes at the source were copied at the end of a live migration.
     pub(super) late_keys: AtomicU64,
     /// The number of keys removed from MinIO's drives. `freed_bytes` is the size of their files.
@@ -47,6 +49,8 @@ pub(super) struct Summary {
     deleted_versions: u64,
     /// The number of copies whose tags or locks were brought up to date.
     updated: u64,
+    /// The number of copied bodies that do not have the MD5 that their ETags seem to state.
+    false_etags: u64,
     /// Present only after a search for keys that MinIO does not list.
     #[serde(skip_serializing_if = "Option::is_none")]
     search: Option<Searched>,
@@ -102,6 +106,7 @@ impl Migration<'_> {
             deleted,
             deleted_versions,
             updated,
+            false_etags: self.tally.false_etags.load(Ordering::Relaxed),
             search: self.search.result(),
             compared,
             freed,
@@ -151,6 +156,9 @@ impl Migration<'_> {
             }
             if summary.updated > 0 {
                 writeln!(out, "{would}updated the tags or locks of {} versions", summary.updated)?;
+            }
+            if summary.false_etags > 0 {
+                writeln!(out, "{would}read {} versions twice, because their ETags are not the MD5 of their bytes; the copies get new ETags", summary.false_etags)?;
             }
             if let Some(Freed { keys, bytes }) = summary.freed {
                 writeln!(out, "{would}removed {keys} keys ({}) from MinIO's drives", ByteSize(bytes))?;

@@ -159,10 +159,13 @@ impl<'a> Migration<'a> {
                 return Ok(());
             }
             // A failure skips all newer versions too, so that the copied history has no gaps.
-            let copied = self.copy(
-                links,
-                &Original { path, version, current: current.as_deref(), is_moved: self.frees_source },
-            );
+            let original =
+                Original { path, version, current: current.as_deref(), is_moved: self.frees_source };
+            let copied = if step.is_repeated {
+                self.write_copy(links, &original)
+            } else {
+                self.copy(links, &original)
+            };
             current = Some(copied.map_err(|error| (version.version_id.clone(), reason(error)))?);
             self.tally.versions.fetch_add(1, Ordering::Relaxed);
         }

@@ -6,7 +6,8 @@
 //!   it has [`Receipts`], which record that it was converted.
 //! - Buckets that were not imported, or were abandoned, are left untouched.
 //! - Nothing is removed unless the copies of the keys that are not converted yet will fit.
-//! - The command says that `.minio.sys` may be removed only after it has compared the settings and users there.
+//! - The command says that `.minio.sys` may be removed only after it has compared the settings and users there,
+//!   and only if the conversion of every bucket has ended.
 //! - The command keeps no state. It can be interrupted at any time, and clients may keep working while it
 //!   runs.
 
@@ -48,6 +49,8 @@ struct Summary {
     bytes: u64,
     /// Keys that are not converted yet.
     waiting: u64,
+    /// Buckets whose conversion has not ended, so that the node still needs their folders.
+    converting: u64,
     /// The number of problems. Each one is described on standard error.
     problems: u64,
     /// The number of MinIO's settings and users that the deployment lacks. They are compared once no key waits.
@@ -106,20 +109,21 @@ pub(super) fn run(
         let has_users = import.users_unreadable.is_none();
         summary.differences = compare_settings_and_users(freeing.drives, &import.buckets, has_users, client)?;
     }
-    let Summary { keys, bytes, waiting, problems, differences } = summary;
+    let Summary { keys, bytes, waiting, converting, problems, differences } = summary;
     out.show(&summary, |out| {
         writeln!(out, "removed {keys} keys ({}) from MinIO's folders", ByteSize(bytes))?;
         if differences > 0 {
             writeln!(out, "{differences} settings or users differ from MinIO's, see the messages; keep .minio.sys as long as you need them")?;
         }
         match (waiting, problems) {
+            (0, 0) if converting > 0 => writeln!(out, "the conversion of {converting} buckets has not ended, so keep MinIO's folders; see `bucketsctl info`, then run the same command again"),
             (0, 0) if differences > 0 => Ok(()),
             (0, 0) => writeln!(out, "done; when `bucketsctl info` says that the volume is converted, you can remove .minio.sys and the folders of the buckets"),
             (0, _) => writeln!(out, "{problems} problems, see the messages; these files stay"),
             _ => writeln!(out, "{waiting} keys are not converted yet; see `bucketsctl info`, then run the same command again"),
         }
     })?;
-    Ok(if waiting + problems + differences == 0 { Exit::Ok } else { Exit::Error })
+    Ok(if waiting + converting + problems + differences == 0 { Exit::Ok } else { Exit::Error })
 }
 
 impl Freeing<'_> {
@@ -145,7 +149,31 @@ impl Freeing<'_> {
         for folder in buckets.iter().chain(&others) {
             self.drives.find_strays(folder, &mut |path, why| self.report(&path.to_string_lossy(), why));
         }
-        Ok(())
+        self.wait_for_end()
+    }
+
+    /// Waits until the conversions have ended, which is a little later than their last keys, and counts the others.
+    fn wait_for_end(&self) -> Result<(), CtlError> {
+        let began = Instant::now();
+        loop {
+            let conversions = self.conversions()?;
+            self.summary().converting = conversions.len() as u64;
+            let Summary { waiting, problems, .. } = *self.summary();
+            let will_end = |live: &LiveMigration| {
+                live.job
+                    .as_ref()
+                    .is_none_or(|job| matches!(job.state, BatchState::Running | BatchState::Done))
+            };
+            if waiting + problems > 0
+                || !conversions.iter().any(will_end)
+                || self.client.info()?.throttle.paused
+                || began.elapsed() > PATIENCE
+            {
+                return Ok(());
+            }
+            show_progress(&format!("waiting for the conversion of {} buckets to end", conversions.len()));
+            thread::sleep(ROUND_PAUSE);
+        }
     }
 
     fn check_fit(&self, buckets: &[String]) -> Result<(), CtlError> {

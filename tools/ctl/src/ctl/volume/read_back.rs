@@ -192,7 +192,7 @@ impl ReadBack<'_, '_> {
             query: &query,
             ..S3Request::default()
         })?;
-        let mut headers = headers_of(object).map_err(stays)?;
+        let mut headers = headers_of(object);
         let etag = ETag::of_token(&object.etag);
         headers.push(("etag".to_owned(), format!("\"{}\"", etag.text())));
         if let Some((name, _)) =
@@ -228,7 +228,7 @@ impl ReadBack<'_, '_> {
         // both the original and the copy, so the shards are checked.
         let is_encrypted = object.headers.contains_key("x-amz-server-side-encryption");
         if etag.kind == ETagKind::Md5 && !is_encrypted && md5.finish()[..] != etag.digest {
-            object.check_shards().map_err(|error| {
+            object.check_without_etag().map_err(|error| {
                 stays(format!("version {} does not match its ETag, and {error}", version.id))
             })?;
         }

@@ -119,7 +119,7 @@ pub struct DiskOptions {
     /// The maximum number of chunks that are written at the same time. Each slow upload of each core keeps
     /// one chunk open on every disk of its partition.
     pub open_writers_max: usize,
-    /// An unfinished chunk expires when no block arrives for this duration.
+    /// An unfinished chunk expires when, for this duration, no block arrives and nobody keeps the chunk open.
     pub writer_idle_max: Duration,
     /// The chunk table is flushed when its memtables have this size.
     pub chunk_memtable_bytes_max: usize,

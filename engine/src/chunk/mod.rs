@@ -3,6 +3,7 @@
 mod blocks;
 mod homes;
 mod inventory;
+mod keep_open;
 pub(crate) mod lenders;
 mod located;
 mod partial_recovery;

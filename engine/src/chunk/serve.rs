@@ -79,6 +79,10 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             core.own_disk(disk)?.chunks().abort(chunk);
             Ok(())
         },
+        ChunkKeepOpen { disk, chunk } => {
+            core.own_disk(disk)?.chunks().keep_open(chunk);
+            Ok(())
+        },
         ChunkSizes { disk, chunks } => inventory::sizes(core, disk, chunks).await,
         ListChunks { disk, after } => inventory::list(core, disk, after).await,
         OldestPendingChunk { disk } => {

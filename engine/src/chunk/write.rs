@@ -23,6 +23,7 @@
 //!   are written. A small copy is narrow like any other small body.
 
 use super::blocks;
+use super::keep_open;
 use super::read::PartStream;
 use super::slow_uploads::{StripeMemory, UploadMemory};
 use super::stripes::{EncodedStripe, Stripe, StripeReader};
@@ -424,7 +425,7 @@ impl<'a> PartWriter<'a> {
             };
             let all_written = wait_for_writes(&mut writes, 0, &mut outcome);
             let filled = match select(pin!(all_written), pin!(fill)).await {
-                Either::Left(((), fill)) => fill.await,
+                Either::Left(((), fill)) => keep_open::during(core, self.object, &self.disks, fill).await,
                 Either::Right((filled, _)) => filled,
             };
             while !writes.is_empty() {

@@ -154,6 +154,7 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
         | Request::ChunkDrop { .. }
         | Request::ChunkDropMoved { .. }
         | Request::ChunkFinish { .. }
+        | Request::ChunkKeepOpen { .. }
         | Request::ChunkRead { .. }
         | Request::ChunkReadShared { .. }
         | Request::ChunkReadSlices { .. }

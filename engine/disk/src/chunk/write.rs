@@ -69,7 +69,10 @@ struct WriterState {
     block_bytes: u32,
     last_block_bytes: u32,
     checksums: Vec<u8>,
+    /// When the last block arrived.
     touched: Instant,
+    /// When the chunk was begun, or [`Chunks::keep_open`] was last called for the chunk.
+    kept_open: Instant,
     failed: Option<ChunkWriteError>,
 }
 
@@ -86,6 +89,7 @@ impl Writer {
             last_block_bytes: 0,
             checksums: Vec::new(),
             touched: now,
+            kept_open: now,
             failed: None,
         };
         Writer {
@@ -750,13 +754,24 @@ impl Chunks {
         Ok(true)
     }
 
-    /// Aborts the unfinished chunks that have received no block for `writer_idle_max`.
+    /// Postpones the expiry of a chunk if it is unfinished, because its writer still waits for the next block.
+    pub fn keep_open(&self, chunk: ChunkId) {
+        if let Ok(writer) = self.writer(chunk) {
+            writer.state.borrow_mut().kept_open = self.inner.env.now();
+        }
+    }
+
+    /// Aborts the unfinished chunks that have neither received a block nor been kept open for
+    /// `writer_idle_max`.
     pub(crate) fn expire_writers(&self) {
         let inner = &self.inner;
         let now = inner.env.now();
         let expired: Vec<ChunkId> = {
             let state = inner.state.borrow();
-            let old = |writer: &&Rc<Writer>| now.since(writer.touched()) > inner.options.writer_idle_max;
+            let old = |writer: &&Rc<Writer>| {
+                let last_sign = writer.touched().max(writer.state.borrow().kept_open);
+                now.since(last_sign) > inner.options.writer_idle_max
+            };
             state.writers.values().filter(old).map(|writer| writer.chunk).collect()
         };
         for chunk in expired {

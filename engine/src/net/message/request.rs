@@ -94,6 +94,8 @@ requests! {
         /// Aborts the writing of a chunk. Unlike `ChunkDrop`, this request never removes a finished chunk,
         /// because the request may arrive late, after the chunk has been written again.
         ChunkAbort { disk: DiskIndex, chunk: ChunkId } -> (),
+        /// Postpones the expiry of an unfinished chunk. Sent to other nodes only from format level 13 on.
+        ChunkKeepOpen { disk: DiskIndex, chunk: ChunkId } -> (),
         /// Returns the sizes of the given chunks.
         ChunkSizes { disk: DiskIndex, chunks: Vec<ChunkId> } -> SizesOfChunks,
         /// Lists a page of the disk's confirmed chunks (those that a record has referred to), in the order of
@@ -340,6 +342,7 @@ impl Request {
             | Request::ChunkDrop { disk, .. }
             | Request::ChunkDropMoved { disk, .. }
             | Request::ChunkFinish { disk, .. }
+            | Request::ChunkKeepOpen { disk, .. }
             | Request::ChunkRead { disk, .. }
             | Request::ChunkReadShared { disk, .. }
             | Request::ChunkReadSlices { disk, .. }

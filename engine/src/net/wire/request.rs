@@ -67,6 +67,7 @@ wire! { enum Request "request" {
     70 => GetTransferKey { is_new },
     71 => ChangeSecret { step, revision, sealed },
     72 => ProveKey { proof },
+    78 => ChunkKeepOpen { disk, chunk },
 } }
 
 wire! { enum SecretStep "step in replacing the secret" {

@@ -1170,6 +1170,7 @@ fn all_requests() -> Vec<Request> {
         Request::ChunkReadSlices { disk, chunk, block: 70_000, first: 2, end: 5 },
         Request::ChunkAppendWithGaps { disk, chunk, block: 70_000, len: 100, data: block(4096), gaps: 0b101 },
         Request::ChunkVerify { disk, chunk, block: 1, count: 2 },
+        Request::ChunkKeepOpen { disk, chunk },
     ]);
     all
 }
@@ -1201,8 +1202,8 @@ fn every_request_survives() {
     let tags = |is_chosen: fn(&Request) -> bool, at| {
         numbers(requests.iter().filter(|request| is_chosen(request)).map(encode_request), at)
     };
-    let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69];
-    assert_eq!(tags(|_| true, 2), first_to_without(72, &unused));
+    let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69, 73, 74, 75, 76, 77];
+    assert_eq!(tags(|_| true, 2), first_to_without(78, &unused));
     assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(61, &[56, 57, 58]));
     assert_eq!(tags(|one| matches!(one, Request::Root(_)), 3), first_to(22));
     let changes = tags(|one| matches!(one, Request::Root(RootOp::ChangeTopology(_))), 4);

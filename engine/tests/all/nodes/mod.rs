@@ -38,6 +38,7 @@ mod repairs;
 mod shared_reads;
 mod sharing;
 mod slow;
+mod slow_uploads;
 mod splits;
 mod status;
 mod suspended;

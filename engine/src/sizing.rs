@@ -11,7 +11,8 @@ use buckets_disk::DiskOptions;
 const AMPLE_BYTES: u64 = 2 << 30;
 /// The amount of memory per core for which the default limits are designed.
 const CORE_BYTES_USUAL: u64 = 1 << 30;
-/// The minimum memory per core. With less, an additional core is not worth the buffers that it needs.
+/// The minimum memory per core. The limits of a core do not shrink any further, so a node with less memory
+/// must use fewer cores.
 pub const CORE_BYTES_MIN: u64 = 256 << 20;
 const CACHE_SHARE: u64 = 8;
 const MEMTABLES_SHARE: u64 = 4;

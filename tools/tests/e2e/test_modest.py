@@ -290,6 +290,11 @@ def test_a_node_sizes_itself_by_its_control_group():
         assert node.metric("buckets_cores") == 1
         said = "with 256 MiB of memory, caches get 32 MiB"
         assert said in node.concessions() and said in node.log()
+        # The limits of two cores together would exceed the memory.
+        node.kill()
+        node.arguments = [*node.arguments, "--cores", "2"]
+        assert node.start().metric("buckets_cores") == 1
+        assert "uses 1 of the 2 configured cores, because each needs 256 MiB" in node.concessions()
 
 
 @pytest.mark.long

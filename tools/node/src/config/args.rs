@@ -70,8 +70,8 @@ pub struct NodeArgs {
     /// Address and port for metrics only, which need no token there; the port for S3 clients serves metrics only with a token
     #[arg(long, value_name = "HOST:PORT")]
     pub metrics_listen: Option<String>,
-    /// Number of cores to use, with one thread each; the threads are pinned to CPUs only if they use all
-    /// available CPUs [default: all that this process may use]
+    /// Number of cores to use, with one thread each, but at most one for each 256 MiB of memory; the threads
+    /// are pinned to CPUs only if they use all available CPUs [default: all that this process may use]
     #[arg(long, value_name = "N")]
     pub cores: Option<usize>,
     /// How to do I/O: io_uring, epoll, or auto for io_uring where it is allowed [default: BUCKETS_IO, or auto]

@@ -1,6 +1,7 @@
 //! Sizes a node to the limits of its machine or control group, and logs the resulting restrictions.
 //!
-//! Invariant: values that the operator has configured are not changed.
+//! Invariant: values that the operator has configured are not changed, except that a node never has more cores
+//! than fit into its memory.
 
 use crate::config::NodeConfig;
 use crate::text::size::ByteSize;
@@ -27,7 +28,7 @@ const MEMORY_PER_SLOW_TRANSFER: u64 = 256 << 10;
 pub(super) fn choose(config: &NodeConfig) -> (usize, Sizing) {
     let memory = real::memory_limit();
     let mut sizing = Sizing::for_memory(memory);
-    let (cores, fewer) = config.cores.map_or_else(|| cores(memory), |cores| (cores, None));
+    let (cores, fewer) = config.cores.map_or_else(|| cores(memory), |cores| configured_cores(cores, memory));
     sizing.concessions.extend(fewer);
     // Set the core count now, because the sizes of thread pools depend on it, and the clients of external
     // services start their threads before the cores start.
@@ -57,12 +58,26 @@ fn saves_on_sockets(sizing: &Sizing) -> bool {
     sizing.memory_bytes().is_some_and(|bytes| bytes < GROWING_SOCKETS_BYTES_MIN)
 }
 
+/// Returns how many of the `wanted` cores fit into the memory. The limits of a core cannot shrink below those
+/// for [`CORE_BYTES_MIN`], so with more cores, clients could make the node use more memory than it has.
+fn fitting_cores(wanted: usize, memory: Option<u64>) -> usize {
+    memory.map_or(wanted, |bytes| wanted.min((bytes / CORE_BYTES_MIN).max(1) as usize))
+}
+
+/// Returns how many of the `configured` cores fit into the memory, with an explanation if not all of them fit.
+fn configured_cores(configured: usize, memory: Option<u64>) -> (usize, Option<String>) {
+    let cores = fitting_cores(configured, memory);
+    let each = ByteSize(CORE_BYTES_MIN);
+    let why = format!("the node uses {cores} of the {configured} configured cores, because each needs {each} of memory");
+    (cores, (cores < configured).then_some(why))
+}
+
 /// Returns how many cores fit into the memory and the CPU quota, with an explanation if that is fewer than
 /// the number of CPUs.
 fn cores(memory: Option<u64>) -> (usize, Option<String>) {
     // With more cores than the CPU quota allows, the kernel would throttle all cores most of the time.
     let by_quota = std::thread::available_parallelism().map_or(1, usize::from);
-    let cores = memory.map_or(by_quota, |bytes| ((bytes / CORE_BYTES_MIN) as usize).clamp(1, by_quota));
+    let cores = fitting_cores(by_quota, memory);
     let why = if cores < by_quota {
         format!("each needs {} of memory", ByteSize(CORE_BYTES_MIN))
     } else {

@@ -319,6 +319,11 @@ pub trait EventHandler {
     fn is_refused(&self, _target: &str, _notification: &[u8]) -> bool {
         false
     }
+    /// Whether a notification is held back until a setting changes. Such notifications are retried like
+    /// rejected ones, but do not count as failed.
+    fn is_paused(&self, _target: &str, _notification: &[u8]) -> bool {
+        false
+    }
     /// Returns the key of the object that a notification is about. When a partition splits, the notification
     /// moves with this key, so that later notifications for the key cannot overtake it.
     fn object_key(&self, _target: &str, _notification: &[u8]) -> Option<String> {

@@ -324,8 +324,7 @@ pub(super) struct Notification {
     /// Whether sending the notification can take long: see [`EventHandler::is_large`]. Also set for a
     /// notification that waits behind a large notification of the same key.
     is_large: bool,
-    /// Whether the target had already [refused](EventHandler::is_refused) this notification when it was read
-    /// from the queue.
+    /// Whether [`is_held_up`] was true for this notification when it was read from the queue.
     is_retry: bool,
     content: Bytes,
 }
@@ -342,8 +341,13 @@ impl Notification {
     fn decode((row, mut record): (Bytes, Bytes), target: &str, handler: &dyn EventHandler) -> Notification {
         let key = record.try_get_u64_le().unwrap_or_default();
         let is_large = handler.is_large(target, &record);
-        Notification { row, key, is_large, is_retry: handler.is_refused(target, &record), content: record }
+        Notification { row, key, is_large, is_retry: is_held_up(handler, target, &record), content: record }
     }
+}
+
+/// Whether a notification waits for a reason that other notifications of its target need not share.
+fn is_held_up(handler: &dyn EventHandler, target: &str, notification: &[u8]) -> bool {
+    handler.is_refused(target, notification) || handler.is_paused(target, notification)
 }
 
 /// Tracks which notifications a target has rejected, and when to retry them.
@@ -588,7 +592,7 @@ impl<'a> Delivery<'a> {
         self.busy.remove(&key);
         self.sent_rows.remove(&refused.row);
         self.waiting.retain(|next| next.key != key);
-        let is_about_key = self.handler.is_refused(target, &refused.content);
+        let is_about_key = is_held_up(self.handler, target, &refused.content);
         let until = self.refusals.add(refused, is_about_key, core.env.now());
         if is_about_key { self.pass_over_refused(key, until) } else { self.pass_over(key, until) }
     }

@@ -1,6 +1,6 @@
 //! Determines the targets that a bucket's rules specify for an event, and delivers the event to them.
 
-use crate::replication::{self, Change, LARGE_BYTES_MIN};
+use crate::replication::{self, Change, LARGE_BYTES_MIN, rule_changes};
 use crate::{notification_targets, sites};
 use buckets_engine::api::{
     AccountId, ConfirmLead, Event, EventHandler, Notifications, SiteChange, site_of_queue,
@@ -55,13 +55,14 @@ impl EventSender {
         }
         if let Some(rules) = &known.rules.replication {
             notifications.extend(replication::changes(rules, event.bucket, details));
+            notifications.extend(rule_changes::paused_changes(&shared, &known.bucket, rules, details).await);
         }
         Some(notifications)
     }
 }
 
-/// Replicates a change to another deployment, or abandons the change if the bucket's rules no longer call for
-/// it.
+/// Replicates a change to another deployment. Fails while the change's rule is disabled, and gives the change up
+/// if the bucket no longer has a rule for it.
 async fn replicate(
     shared: &Shared,
     target: &str,
@@ -71,14 +72,23 @@ async fn replicate(
     let change = Change::read(change)?;
     let known = shared.event_rules(change.bucket(), None).await;
     let known = known.map_err(|_| "the replication rules of the bucket cannot be read")?;
-    if let Some(Known { bucket, rules }) = &known
-        && let Some(rules) = &rules.replication
-        && let Some(rule) = change.rule(rules, target)
-    {
-        return replication::replicate(shared, &bucket.name, rules, rule, &change, confirm_lead).await;
+    let Some(Known { bucket, rules }) = &known else {
+        replication::abandon(shared, target, &change).await;
+        return Ok(None);
+    };
+    if let Some(rules) = &rules.replication {
+        if let Some(rule) = change.rule(rules, target) {
+            return replication::replicate(shared, &bucket.name, rules, rule, &change, confirm_lead).await;
+        }
+        if rule_changes::is_paused(rules, target, &change) {
+            return Err(format!(
+                "the replication rule of the bucket {} is disabled: enable the rule to send the waiting changes, or \
+                 remove the rule to discard them",
+                bucket.name
+            ));
+        }
     }
-    replication::abandon(shared, target, &change).await;
-    Ok(None)
+    rule_changes::give_up(shared, bucket, target, &change).await.map(|()| None)
 }
 
 impl EventHandler for EventSender {
@@ -120,6 +130,17 @@ impl EventHandler for EventSender {
     fn is_refused(&self, target: &str, notification: &[u8]) -> bool {
         replication::target_of_queue(target).is_some()
             && Change::read(notification).is_ok_and(|change| change.is_refused())
+    }
+
+    fn is_paused(&self, target: &str, notification: &[u8]) -> bool {
+        let paused = || {
+            let target = replication::target_of_queue(target)?;
+            let change = Change::read(notification).ok()?;
+            self.0.upgrade()?.look_at_cached_rules(change.bucket(), |_, rules| {
+                rules.replication.as_ref().is_some_and(|rules| rule_changes::is_paused(rules, target, &change))
+            })
+        };
+        paused() == Some(true)
     }
 
     fn bucket_and_size(&self, change: &[u8]) -> Option<(BucketId, u64)> {

@@ -5,6 +5,7 @@ mod both_ways;
 mod encryption;
 mod locks;
 mod refusals;
+mod rule_changes;
 mod versions;
 
 use crate::client::{Client, Request};

@@ -27,6 +27,16 @@ pub struct UnreadableRules;
 pub(super) type KnownRules = RefCell<ClockCache<BucketId, (Option<DocumentId>, Known), KNOWN_MAX>>;
 
 impl Shared {
+    /// Calls `look` with the cached rules of a bucket and the id of their document, or returns `None` if no rules
+    /// are cached. The rules may be outdated.
+    pub fn look_at_cached_rules<T>(
+        &self,
+        id: BucketId,
+        look: impl FnOnce(Option<DocumentId>, &NotificationRules) -> T,
+    ) -> Option<T> {
+        self.known_rules.borrow().get(&id).map(|(document, known)| look(*document, &known.rules))
+    }
+
     /// Returns the notification and replication rules of a bucket. `expected` identifies the rules that were
     /// in force when an event happened. The expected rules are returned if they are cached. Otherwise the
     /// result is the current rules, which may differ.

@@ -30,6 +30,7 @@ pub(super) mod failure;
 mod locks;
 mod older_versions;
 pub(super) mod removal;
+pub(super) mod rule_changes;
 pub(super) mod rules;
 mod send;
 pub(super) mod stored_targets;
@@ -163,6 +164,14 @@ pub(super) fn changes(
     bucket: BucketId,
     event: &EventDetails,
 ) -> Vec<(String, Bytes)> {
+    let Some(change) = change_of(bucket, event) else { return Vec::new() };
+    let rules = rules.of_object(&change.key, change.tagging.as_deref());
+    let rules = rules.filter(|rule| change.kind.is_copied_by(rule) && change.is_for(event, &rule.target));
+    change.queued_for(rules.map(|rule| rule.target.as_str()))
+}
+
+/// Returns the change that `event` causes at replication targets, or `None` if such an event is never replicated.
+fn change_of(bucket: BucketId, event: &EventDetails) -> Option<Change> {
     let former = event.former.as_deref();
     let lock = event.lock_edit();
     let kind = match event.kind {
@@ -175,17 +184,16 @@ pub(super) fn changes(
         EventKind::Removed if former.is_some() => ChangeKind::Remove,
         // As in AWS and MinIO, deletions by lifecycle rules are not replicated.
         EventKind::Removed | EventKind::Expired | EventKind::ExpiredWithMarker | EventKind::Acl => {
-            return Vec::new();
+            return None;
         }
     };
     // Changes that arrived through replication are not replicated again, except for locks: a copy follows the
     // lock of its original even if that lock was changed at another site.
     if lock.is_none() && event.requester.as_ref().is_some_and(|requester| requester.is_replication) {
-        return Vec::new();
+        return None;
     }
     let tagging = former.map_or(event.tagging.as_deref(), |former| header_of(&former.headers, TAGGING));
-    let target_of_job = if lock.is_none() { event.target.as_ref() } else { None };
-    let change = Change {
+    Some(Change {
         lock,
         bucket: *bucket.as_bytes(),
         key: event.key.clone(),
@@ -195,16 +203,11 @@ pub(super) fn changes(
         tagging: tagging.map(str::to_owned),
         unix_ms: event.unix_ms,
         modified_unix_ms: (kind != ChangeKind::Tag).then_some(event.modified_unix_ms),
-        is_of_job: target_of_job.is_some(),
+        is_of_job: lock.is_none() && event.target.is_some(),
         etag: event.etag.clone(),
         former: event.former.clone(),
         ..Change::default()
-    };
-    let json = Bytes::from(to_json(&change));
-    let rules = rules.of_object(&event.key, tagging);
-    let is_meant = |rule: &ReplicationRule| target_of_job.is_none_or(|target| *target == rule.target);
-    let rules = rules.filter(|rule| kind.is_copied_by(rule) && is_meant(rule));
-    rules.map(|rule| (format!("{REPLICATION_QUEUE}{}", rule.target), json.clone())).collect()
+    })
 }
 
 /// Returns the name of the replication target that `queue` belongs to, or `None` for a notification queue.
@@ -223,6 +226,17 @@ impl Change {
             change.kind = ChangeKind::Lock;
         }
         Ok(change)
+    }
+
+    /// Whether this change, which `event` has caused, may go to `target`. A batch job names one target.
+    fn is_for(&self, event: &EventDetails, target: &str) -> bool {
+        !self.is_of_job || event.target.as_deref() == Some(target)
+    }
+
+    /// Returns the name of the queue of each target, with this change in serialized form.
+    fn queued_for<'a>(&self, targets: impl Iterator<Item = &'a str>) -> Vec<(String, Bytes)> {
+        let json = Bytes::from(to_json(self));
+        targets.map(|target| (format!("{REPLICATION_QUEUE}{target}"), json.clone())).collect()
     }
 
     pub(super) fn bucket(&self) -> BucketId {

@@ -92,18 +92,25 @@ impl ReplicationRule {
             && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
     }
 
-    fn enables(&self, wanted: &str) -> bool {
-        self.is_enabled && self.statuses.iter().any(|(element, is_on)| element == wanted && *is_on)
+    /// Whether the rule's filter matches an object with this key and these tags.
+    fn selects(&self, key: &str, tagging: Option<&str>) -> bool {
+        let has_tag = |tag: &String| tagging.is_some_and(|tagging| tagging.split('&').any(|present| present == tag));
+        key.starts_with(&self.prefix) && self.tags.iter().all(has_tag)
+    }
+
+    fn has_setting(&self, wanted: &str) -> bool {
+        self.statuses.iter().any(|(element, is_on)| element == wanted && *is_on)
     }
 
     /// Returns whether versions that existed before the rule are to be replicated.
     pub fn asks_for_existing_objects(&self) -> bool {
-        self.enables(EXISTING_OBJECTS)
+        self.is_enabled && self.has_setting(EXISTING_OBJECTS)
     }
 
-    /// Whether the copy of a version or delete marker is removed when a client removes the original.
+    /// Whether the copy of a version or delete marker is removed when a client removes the original,
+    /// provided that the rule is enabled.
     pub fn copies_removals(&self) -> bool {
-        self.enables(REMOVALS)
+        self.has_setting(REMOVALS)
     }
 
     /// If the destination is an ARN in MinIO's form, extracts the target's name from it. Otherwise, rejects
@@ -356,12 +363,7 @@ impl ReplicationRules {
         key: &'a str,
         tagging: Option<&'a str>,
     ) -> impl Iterator<Item = &'a ReplicationRule> {
-        let has_tag = move |tag: &String| {
-            tagging.is_some_and(|tagging| tagging.split('&').any(|present| present == tag))
-        };
-        let applies = move |rule: &&ReplicationRule| {
-            rule.is_enabled && key.starts_with(&rule.prefix) && rule.tags.iter().all(has_tag)
-        };
+        let applies = move |rule: &&ReplicationRule| rule.is_enabled && rule.selects(key, tagging);
         // A single pass keeps the best rule for each target. There can be 1,000 rules, but `chosen` has at
         // most one entry for each configured target.
         let mut chosen: Vec<&ReplicationRule> = Vec::new();
@@ -375,6 +377,20 @@ impl ReplicationRules {
             }
         }
         chosen.into_iter()
+    }
+
+    /// Returns whether any rule is disabled.
+    pub fn has_disabled(&self) -> bool {
+        self.rules.iter().any(|rule| !rule.is_enabled)
+    }
+
+    /// Returns the disabled rules whose filters match an object with this key and these tags.
+    pub fn disabled_of_object<'a>(
+        &'a self,
+        key: &'a str,
+        tagging: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a ReplicationRule> {
+        self.rules.iter().filter(move |rule| !rule.is_enabled && rule.selects(key, tagging))
     }
 
     pub(crate) fn to_xml(&self) -> XmlWriter {

@@ -100,6 +100,7 @@ pub fn manifest_seeds() -> Vec<Vec<u8>> {
         headers: vec![("a".into(), "b".into())],
         lock: ObjectLock::default(),
         encryption: None,
+        has_late_key: false,
         checksum: Some((ChecksumAlgorithm::Sha256, ChecksumKind::Composite)),
         initiator: "i".into(),
     };

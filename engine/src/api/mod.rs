@@ -497,6 +497,8 @@ pub struct UploadSettings {
     pub lock: ObjectLock,
     /// The encryption of the resulting object.
     pub encryption: Option<EncryptionScheme>,
+    /// Whether the upload was created without encryption, and got `encryption` for a copy of an encrypted object.
+    pub has_late_key: bool,
     /// The creator of the upload, as identified by the front end.
     pub initiator: String,
 }

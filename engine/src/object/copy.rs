@@ -244,7 +244,7 @@ impl Store {
             checksum: checksum.clone(),
             part: Borrowed { number, ..part.clone() }.into(),
         };
-        commit_part(core, request, &owner, record, &Stored::Borrowed(part)).await?;
+        commit_part(core, request, &upload, &owner, record, &Stored::Borrowed(part)).await?;
         count(&core.counters.bytes_copied_by_reference, size);
         Ok(Some(PartInfo { number, size, etag: etag.text(), modified_unix_ms, checksum }))
     }

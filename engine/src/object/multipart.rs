@@ -3,11 +3,11 @@
 use super::gateway::check_native;
 use super::store::{Kind, Store};
 use crate::api::{
-    CompleteUploadRequest, CreateUploadRequest, EncryptionScheme, ObjectError, PutOutcome, UploadSettings,
+    CompleteUploadRequest, CreateUploadRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders, ObjectLock, PutOutcome, UploadSettings,
     WriteCondition,
 };
 use crate::net::message::{Refusal, partition_op};
-use crate::records::format_level::LEVEL_OF_KEYLESS_COMPLETIONS;
+use crate::records::format_level::{LATE_KEYS, LEVEL_OF_KEYLESS_COMPLETIONS};
 use crate::records::manifest::{ChunkOwner, UploadRecord};
 use buckets_ring::id::{ObjectId, UploadId};
 
@@ -50,6 +50,7 @@ impl Store {
             headers: request.headers,
             lock: request.lock,
             encryption: sealed_key,
+            has_late_key: false,
             checksum: request.checksum,
             initiator: request.initiator,
         };
@@ -65,6 +66,39 @@ impl Store {
             Err(refusal) => return Err(refusal.into()),
         }
         Ok((upload, scheme))
+    }
+
+    /// Ensures that the parts of an upload are encrypted. An upload that was created without encryption gets
+    /// `encryption`, unless it has parts already. An upload with any kind of encryption stays as it is.
+    pub async fn encrypt_upload(
+        &self,
+        bucket: &str,
+        key: &str,
+        upload: UploadId,
+        encryption: Encryption,
+    ) -> Result<(), ObjectError> {
+        if self.upload_settings(bucket, key, upload).await?.encryption.is_some() {
+            return Ok(());
+        }
+        let core = &self.core;
+        let bucket = match self.kind_of(bucket).await? {
+            Kind::Own(bucket) => bucket,
+            Kind::Gateway(bucket, _) => {
+                check_native(key, &ObjectHeaders::new(), ObjectLock::default(), Some(&encryption)).map(|()| bucket)?
+            }
+        };
+        LATE_KEYS.check(&self.topology())?;
+        let owner = ChunkOwner::of_version(bucket, key, ObjectId::of_upload(upload));
+        // Concurrent copies each offer a key, and the leader keeps the first. So every part must be written
+        // under the key in the upload's record, and not under this one.
+        let data_key = Box::new(core.new_data_key(&encryption, &owner).await?.1);
+        let op = partition_op::EncryptUpload { bucket, key: owner.key, upload, data_key };
+        let group = core.map.group_for(bucket, key);
+        match core.ask_group(group, op.clone()).await {
+            // The leader was lost during the request, which is safe to repeat.
+            Err(Refusal::Unknown) => Ok(core.ask_group(group, op).await?),
+            answer => Ok(answer?),
+        }
     }
 
     /// Makes the completed upload the current version of its key. No data is moved, except in a gateway
@@ -146,10 +180,10 @@ impl Store {
         let bucket = self.known_bucket(bucket).await?;
         let group = self.core.map.group_for(bucket, key);
         let op = partition_op::GetUpload { bucket, key: key.to_owned(), upload };
-        let UploadRecord { headers, lock, encryption, initiator, .. } =
+        let UploadRecord { headers, lock, encryption, has_late_key, initiator, .. } =
             *self.core.ask_group(group, op).await?;
         let encryption = encryption.map(|key| key.scheme);
-        Ok(UploadSettings { headers, lock, encryption, initiator })
+        Ok(UploadSettings { headers, lock, encryption, has_late_key, initiator })
     }
 
     /// Removes an upload and its parts.

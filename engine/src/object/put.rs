@@ -280,7 +280,7 @@ impl Store {
             modified_unix_ms: record.modified_unix_ms,
             checksum: Some(checksum),
         };
-        commit_part(core, &request, &owner, record, &stored).await?;
+        commit_part(core, &request, &upload, &owner, record, &stored).await?;
         count(&core.counters.bytes_written, size);
         Ok((info, upload.encryption.map(|key| key.scheme)))
     }
@@ -300,10 +300,11 @@ pub(super) fn owner_of_part(bucket: BucketId, request: &UploadPartRequest) -> Ch
     ChunkOwner { bucket, key: request.key.clone(), version, upload: Some((request.upload, request.number)) }
 }
 
-/// Adds a stored part to its upload.
+/// Adds a stored part to its upload. `upload` is the upload's record as it was when the part was begun.
 pub(super) async fn commit_part(
     core: &Rc<Core>,
     request: &UploadPartRequest,
+    upload: &UploadRecord,
     owner: &ChunkOwner,
     record: PartRecord,
     stored: &Stored,
@@ -315,6 +316,7 @@ pub(super) async fn commit_part(
         key: request.key.clone(),
         upload: request.upload,
         record,
+        late_key: upload.late_key().cloned().map(Box::new),
     };
     match commit(core, op, stored, owner).await {
         Err(Refusal::Unknown) => Box::pin(find_part(core, object, owner, stored)).await,

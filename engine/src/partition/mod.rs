@@ -262,9 +262,14 @@ async fn serve_other(
             core.check_space(group)?;
             ops::multipart::create(core, group, bucket, &key, upload, record).await
         },
-        PutPart { bucket, key, upload, record } => {
+        EncryptUpload { bucket, key, upload, data_key } => {
             core.check_space(group)?;
-            Box::pin(ops::multipart::put_part(core, group, bucket, &key, upload, &record)).await
+            Box::pin(ops::multipart::encrypt(core, group, bucket, &key, upload, *data_key)).await
+        },
+        PutPart { bucket, key, upload, record, late_key } => {
+            core.check_space(group)?;
+            let late_key = late_key.as_deref();
+            Box::pin(ops::multipart::put_part(core, group, bucket, &key, upload, &record, late_key)).await
         },
         Append { bucket, key, object, offset, record, condition, requester } => {
             core.check_space(group)?;

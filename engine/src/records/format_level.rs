@@ -41,6 +41,12 @@ pub(crate) const SET_ASIDE_EVENTS: Feature = Feature::since(12, "setting events 
 pub(crate) const LISTED_RENAMES: Feature =
     Feature::since(12, "finding the objects that clients have renamed");
 
+/// Covers the mark in the record of an upload that got its data key late, and the requests about such a key.
+pub(crate) const LATE_KEYS: Feature = Feature::since(
+    13,
+    "a multipart copy of an encrypted object without x-amz-server-side-encryption (aws s3 cp --sse AES256)",
+);
+
 impl Feature {
     const fn since(level: u16, name: &'static str) -> Feature {
         assert!(level <= LEVEL_NEWEST);

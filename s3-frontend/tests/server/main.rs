@@ -19,6 +19,7 @@ mod client;
 mod compatibility;
 mod condition_keys;
 mod connections;
+mod copies;
 mod documents;
 mod events;
 mod fixture;

@@ -8,7 +8,6 @@ import shlex
 import subprocess
 
 import pytest
-from botocore.exceptions import ClientError
 
 from bodies import KIB, MIB, assert_same, body
 from bucketsd import Bucketsd
@@ -129,14 +128,13 @@ def test_a_multipart_copy_does_not_lose_the_encryption_of_its_source(s3, bucket,
     # Like `aws s3 cp`, boto3 copies in parts from 8 MiB on.
     data, source = body(9 * MIB, seed=9), {"Bucket": bucket, "Key": "source"}
     s3.put_object(**source, Body=data, **WAYS[way])
-    with pytest.raises(ClientError, match=r"InvalidRequest.*--sse AES256"):
-        s3.copy(source, bucket, "plain")
+    s3.copy(source, bucket, "not-asked")
     s3.copy(source, bucket, "asked", WAYS["AES256"])
     rule = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}
     s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": [rule]})
     s3.copy(source, bucket, "by-default")
-    assert [found["Key"] for found in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["asked", "by-default", "source"]
-    for key in ("asked", "by-default"):
+    assert [found["Key"] for found in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["asked", "by-default", "not-asked", "source"]
+    for key in ("asked", "by-default", "not-asked"):
         copy = s3.get_object(Bucket=bucket, Key=key)
         assert copy["ServerSideEncryption"] == "AES256"
         assert_same(copy["Body"].read(), data)

@@ -14,7 +14,7 @@ use crate::api::{
 };
 use crate::map::DiskIndex;
 use crate::records::manifest::{BodyPart, Loan, SHARED_PARTS};
-use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, UploadRecord};
+use crate::records::manifest::{ChunkOwner, Manifest, PartRecord, RenameRecord, SealedKey, UploadRecord};
 use crate::stats::verified::{Verified, VerifyFrom};
 use buckets_ring::id::{BucketId, ObjectId, UploadId};
 use bytes::Bytes;
@@ -78,8 +78,18 @@ requests! {
         CreateUpload { bucket: BucketId, key: String, upload: UploadId, record: UploadRecord } -> (),
         /// Reads the record of an upload.
         GetUpload { bucket: BucketId, key: String, upload: UploadId } -> Box<UploadRecord>,
+        /// Gives a data key to an upload that has neither a key nor parts. Succeeds without a change if the upload
+        /// has a key. Needs format level 13.
+        EncryptUpload { bucket: BucketId, key: String, upload: UploadId, data_key: Box<SealedKey> } -> (),
         /// Records a finished part.
-        PutPart { bucket: BucketId, key: String, upload: UploadId, record: Box<PartRecord> } -> (),
+        PutPart {
+            bucket: BucketId,
+            key: String,
+            upload: UploadId,
+            record: Box<PartRecord>,
+            /// The key under which the part was written, if that is an [`UploadRecord::late_key`].
+            late_key: Option<Box<SealedKey>>,
+        } -> (),
         /// Adds a part to the end of the current object.
         Append {
             bucket: BucketId,
@@ -441,6 +451,7 @@ impl PartitionOp {
             | PartitionOp::Append { bucket, key, .. }
             | PartitionOp::CreateUpload { bucket, key, .. }
             | PartitionOp::GetUpload { bucket, key, .. }
+            | PartitionOp::EncryptUpload { bucket, key, .. }
             | PartitionOp::PutPart { bucket, key, .. }
             | PartitionOp::ListParts { bucket, key, .. }
             | PartitionOp::CompleteUpload { bucket, key, .. }

@@ -18,7 +18,7 @@ wire! { enum PartitionOp "partition operation" {
     4 => List { bucket, request },
     5 => CreateUpload { bucket, key, upload, record },
     6 => GetUpload { bucket, key, upload },
-    7 => PutPart { bucket, key, upload, record },
+    7 (bucket, key, upload, record) => PutPart { bucket, key, upload, record, late_key: None },
     8 (bucket, key, upload, object, parts, checksum, condition, modified_unix_ms, requester) =>
         CompleteUpload {
             bucket, key, upload, object, parts, checksum, condition, modified_unix_ms, requester,
@@ -79,6 +79,9 @@ wire! { enum PartitionOp "partition operation" {
             bucket, key, upload, object, parts, checksum, condition, modified_unix_ms, requester,
             has_checksums_without_key: true
         },
+    62 => EncryptUpload { bucket, key, upload, data_key },
+    63 (bucket, key, upload, record, late_key) =>
+        PutPart { bucket, key, upload, record, late_key: Some(late_key) },
 } }
 
 wire! { enum Release "release of events" {

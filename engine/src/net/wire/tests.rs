@@ -141,6 +141,7 @@ fn upload() -> UploadRecord {
         headers: Vec::new(),
         lock: ObjectLock::default(),
         encryption: None,
+        has_late_key: false,
         checksum,
         initiator: "i".into(),
     }
@@ -225,7 +226,7 @@ fn partition_ops() -> Vec<PartitionOp> {
         },
         PartitionOp::CreateUpload { bucket, key: key(), upload, record: self::upload() },
         PartitionOp::GetUpload { bucket, key: key(), upload },
-        PartitionOp::PutPart { bucket, key: key(), upload, record: Box::new(part_record()) },
+        PartitionOp::PutPart { bucket, key: key(), upload, record: Box::new(part_record()), late_key: None },
         PartitionOp::CompleteUpload {
             bucket,
             key: key(),
@@ -1109,7 +1110,10 @@ fn requests_to_nodes() -> Vec<Request> {
 
 fn all_requests() -> Vec<Request> {
     let name = || "photos".to_owned();
+    let data_key = || Box::new(SealedKey { scheme: EncryptionScheme::S3, sealed: vec![1; 4] });
     let of_partitions = [
+        PartitionOp::EncryptUpload { bucket: BUCKET, key: key(), upload: UPLOAD, data_key: data_key() },
+        PartitionOp::PutPart { bucket: BUCKET, key: key(), upload: UPLOAD, record: Box::new(part_record()), late_key: Some(data_key()) },
         PartitionOp::CatchUp { bucket: BUCKET, key: key(), unlisted: Vec::new(), clock_offset_ms: 7 },
         PartitionOp::ReleaseEvents { target: key(), how: crate::api::Release::Discard, until: Some(1 << 70) },
         PartitionOp::ListRenames { from: Some(Bytes::from_static(b"row")), max: 7 },
@@ -1204,7 +1208,7 @@ fn every_request_survives() {
     };
     let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69, 73, 74, 75, 76, 77];
     assert_eq!(tags(|_| true, 2), first_to_without(78, &unused));
-    assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(61, &[56, 57, 58]));
+    assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(63, &[56, 57, 58]));
     assert_eq!(tags(|one| matches!(one, Request::Root(_)), 3), first_to(22));
     let changes = tags(|one| matches!(one, Request::Root(RootOp::ChangeTopology(_))), 4);
     assert_eq!(changes, first_to_without(32, &[19]));

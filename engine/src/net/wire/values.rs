@@ -8,8 +8,8 @@ use crate::api::{
 use crate::map::DiskState;
 use crate::net::message::{ChunkId, Leadership};
 use crate::records::manifest::{
-    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, UploadRecord, decode_settings, encode_settings,
-    get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme,
+    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, SealedKey, UploadRecord, decode_settings, encode_settings,
+    get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme, put_sealed_key, sealed_key,
 };
 use crate::stats::report::NodeReport;
 use crate::stats::verified::VerifyFrom;
@@ -56,6 +56,9 @@ values! {
     Option<Box<Requester>>: |requester, head| put_requester(requester, head), |fields| get_requester(fields);
     ETag: |etag, head| put_etag(head, etag), |fields| get_etag(fields);
     Option<EncryptionScheme>: |scheme, head| put_scheme(head, scheme.as_ref()), |fields| get_scheme(fields);
+    SealedKey:
+        |key, head| put_sealed_key(head, Some(key)),
+        |fields| sealed_key(fields)?.ok_or(BadField::Invalid("a data key"));
 
     ChecksumAlgorithm:
         |algorithm, head| head.put_u8(algorithm.code()),

@@ -141,6 +141,7 @@ impl Receiver<'_> {
             headers: Vec::new(),
             lock: ObjectLock::default(),
             encryption,
+            has_late_key: false,
             checksum: None,
             initiator: String::new(),
         });

@@ -4,6 +4,8 @@
 //! - An upload, its parts and the completed object are rows of one partition, so completing an upload is one
 //!   batch and moves no data.
 //! - The same batch marks the unused parts as garbage.
+//! - All parts of an upload are written under the upload's data key, or all without a key. An upload can get its
+//!   key after it was created, but only once, and only while it has no parts.
 //! - A completed or aborted upload does not exist for later requests, except that a repeated completion
 //!   succeeds for a day.
 
@@ -32,7 +34,7 @@ use crate::partition::{abandoned_parts, latch, moves, next_check};
 use crate::records::lifecycle_rules::Written;
 use crate::records::manifest::{
     Body, BodyPart, ChunkOwner, FormerPart, Manifest, ManifestExtensions, ManifestSummary, PartRecord,
-    UploadRecord,
+    SealedKey, UploadRecord,
 };
 use crate::records::rows::{self, RowKind};
 use buckets_index::WriteBatch;
@@ -98,6 +100,38 @@ pub(in crate::partition) async fn get(
     Ok(Box::new(record))
 }
 
+/// Gives `data_key` to an upload that has no key yet. Fails if the upload has parts without encryption.
+pub(in crate::partition) async fn encrypt(
+    core: &Rc<Core>,
+    group: GroupId,
+    bucket: BucketId,
+    key: &str,
+    upload: UploadId,
+    data_key: SealedKey,
+) -> Result<(), Refusal> {
+    let lead = core.lead(group)?;
+    let row = rows::upload(bucket, key.as_bytes(), upload);
+    let _latch = latch(core, group, row.clone()).await?;
+    let _open = open_bucket(core, &lead, group, bucket).await?;
+    let record = upload_record(core, group, &lead.view, bucket, key, upload).await?;
+    if record.encryption.is_some() {
+        return Ok(());
+    }
+    if !stored_parts(core, group, &lead.view, bucket, upload).await?.is_empty() {
+        return Err(ObjectError::Conflict(
+            "The source is encrypted, but this multipart upload already has parts without encryption. Create the \
+             upload with x-amz-server-side-encryption, or copy from the encrypted source first."
+                .into(),
+        )
+        .into());
+    }
+    let mut batch = WriteBatch::new();
+    batch.put(row, UploadRecord { encryption: Some(data_key), has_late_key: true, ..record }.encode());
+    core.propose(group, lead.term, batch).await?;
+    Ok(())
+}
+
+/// Records a part. `late_key` is the [`UploadRecord::late_key`] under which the part was written.
 pub(in crate::partition) async fn put_part(
     core: &Rc<Core>,
     group: GroupId,
@@ -105,13 +139,17 @@ pub(in crate::partition) async fn put_part(
     key: &str,
     upload: UploadId,
     record: &PartRecord,
+    late_key: Option<&SealedKey>,
 ) -> Result<(), Refusal> {
     let lead = core.lead(group)?;
     // The latch of the upload's row serializes all changes of the upload. The latch is acquired before
     // `open_bucket`, because a write must not wait for a latch while it holds the bucket open.
     let _latch = latch(core, group, rows::upload(bucket, key.as_bytes(), upload)).await?;
     let _open = open_bucket(core, &lead, group, bucket).await?;
-    upload_record(core, group, &lead.view, bucket, key, upload).await?;
+    if upload_record(core, group, &lead.view, bucket, key, upload).await?.late_key() != late_key {
+        let why = "the upload became encrypted while this part was written; send the part again";
+        return Err(ObjectError::Unavailable(why.into()).into());
+    }
     add_part(core, &lead, group, (bucket, key, upload), record, Proposal::default()).await
 }
 

@@ -20,7 +20,7 @@ pub use loans::{Lending, Loan};
 pub use part::{BodyPart, Borrowed, Gap, Part, Parts, Placement};
 pub use remote::{Extent, RemoteBody, RemoteForm};
 pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix, tier_folder};
-pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme};
+pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme, put_sealed_key, sealed_key};
 pub(crate) use whiteout::{Baseline, Fingerprint, Whiteout, fingerprint_of, hash_of_state, hash_of_tags};
 
 use crate::api::{
@@ -527,6 +527,9 @@ pub struct UploadRecord {
     pub lock: ObjectLock,
     /// The data key of the object.
     pub encryption: Option<SealedKey>,
+    /// Whether the upload was created without encryption, and got its data key for a copy of an encrypted
+    /// object. Never true before format level 13.
+    pub has_late_key: bool,
     /// The checksum algorithm and kind that the client chose when it created the upload.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The user who created the upload, under the name that the front end uses.
@@ -534,6 +537,11 @@ pub struct UploadRecord {
 }
 
 impl UploadRecord {
+    /// Returns the data key, if the upload got the key after it was created.
+    pub fn late_key(&self) -> Option<&SealedKey> {
+        if self.has_late_key { self.encryption.as_ref() } else { None }
+    }
+
     /// Encodes the record.
     pub fn encode(&self) -> Bytes {
         v1::encode_upload(self)

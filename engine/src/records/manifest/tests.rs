@@ -290,6 +290,7 @@ fn the_other_records_survive_encoding() {
         headers: vec![("a".into(), "b".into())],
         lock: ObjectLock { retention: None, legal_hold: Some(true) },
         encryption: Some(SealedKey { scheme: EncryptionScheme::S3, sealed: vec![5; 68] }),
+        has_late_key: false,
         checksum: Some((ChecksumAlgorithm::Sha256, ChecksumKind::Composite)),
         initiator: "i".into(),
     };

@@ -290,6 +290,9 @@ pub(super) fn encode_upload(upload: &UploadRecord) -> Bytes {
     put_sealed_key(&mut out, upload.encryption.as_ref());
     put_algorithm(&mut out, upload.checksum);
     out.put_text(&upload.initiator);
+    if upload.has_late_key {
+        out.put_u8(1);
+    }
     out.freeze()
 }
 
@@ -301,7 +304,11 @@ pub(super) fn upload(fields: &mut Fields<'_>) -> Result<UploadRecord, BadField> 
     let encryption = sealed_key(fields)?;
     let checksum = algorithm(fields)?;
     let initiator = fields.text()?;
-    Ok(UploadRecord { initiated_unix_ms, begun_clock_ms, headers, lock, encryption, checksum, initiator })
+    let has_late_key = !fields.is_empty();
+    if has_late_key {
+        fields.expect("mark of a late key", 1)?;
+    }
+    Ok(UploadRecord { initiated_unix_ms, begun_clock_ms, headers, lock, encryption, has_late_key, checksum, initiator })
 }
 
 pub(super) fn encode_part_record(record: &PartRecord) -> Bytes {
@@ -476,7 +483,7 @@ pub(super) fn settings(fields: &mut Fields<'_>) -> Result<BucketSettings, BadFie
 }
 
 /// Encodes an optional encrypted data key. `None` takes one byte.
-fn put_sealed_key(out: &mut BytesMut, key: Option<&SealedKey>) {
+pub(crate) fn put_sealed_key(out: &mut BytesMut, key: Option<&SealedKey>) {
     put_scheme(out, key.map(|key| &key.scheme));
     if let Some(SealedKey { sealed, .. }) = key {
         out.put_u8(u8::try_from(sealed.len()).unwrap_or(u8::MAX));
@@ -484,7 +491,7 @@ fn put_sealed_key(out: &mut BytesMut, key: Option<&SealedKey>) {
     }
 }
 
-fn sealed_key(fields: &mut Fields<'_>) -> Result<Option<SealedKey>, BadField> {
+pub(crate) fn sealed_key(fields: &mut Fields<'_>) -> Result<Option<SealedKey>, BadField> {
     let Some(scheme) = get_scheme(fields)? else { return Ok(None) };
     let len = fields.u8()?;
     Ok(Some(SealedKey { scheme, sealed: fields.take(len.into())?.to_vec() }))

@@ -34,6 +34,7 @@ const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (13, "a new link to a file also serves later content with the file's name"),
     (13, "a policy that is written for MinIO has the size limits of other policies"),
     (13, "on several nodes, a slow upload that compresses well can fail after its last byte"),
+    (13, "a multipart copy of an encrypted object is refused unless it asks for encryption"),
 ];
 
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in

@@ -23,6 +23,7 @@ pub(super) fn requests() -> Vec<Request> {
         headers: Vec::new(),
         lock: ObjectLock::default(),
         encryption: None,
+        has_late_key: false,
         checksum: None,
         initiator: String::new(),
     });

@@ -313,7 +313,9 @@ impl<'a> RequestKeys<'a> {
     }
 
     fn text_of_upload<'u>(&'u self, upload: &'u UploadSettings, key: &ConditionKey) -> Option<&'u str> {
-        match (key.name, &upload.encryption) {
+        // As with CopyObject, the encryption that a copy gets because of its source does not count as requested.
+        let requested = if upload.has_late_key { None } else { upload.encryption.as_ref() };
+        match (key.name, requested) {
             (KeyName::S3RequestObjectTag, _) => self.new_tags().get(&key.detail),
             (KeyName::S3ObjectLockMode, _) => {
                 upload.lock.retention.map(|retention| mode_name(retention.mode))

@@ -19,7 +19,7 @@ use crate::server::op::{acl, encryption, object_lock, write_condition};
 use crate::server::quota::check_quota;
 use crate::server::response::Response;
 use buckets_engine::api::{
-    ACL, Checksum, ChecksumKind, ChecksumRequest, Created, Encryption, EncryptionScheme, ObjectError,
+    ACL, Checksum, ChecksumKind, ChecksumRequest, Created, ObjectError,
     ObjectHeaders, ObjectInfo, PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId,
     Versioning, WriteCondition,
 };
@@ -79,12 +79,8 @@ pub async fn copy_object_if(
         let values = NewValues { tags: Some(Tags::of_object(&info.headers)), ..NewValues::default() };
         call.with_values(&values).check(Action::PutObjectTagging, target).await?;
     }
-    if encryption.is_none()
-        && matches!(info.encryption, Some(EncryptionScheme::S3 | EncryptionScheme::Kms { .. }))
-    {
-        // If the source uses SSE-S3 or SSE-KMS, the copy is encrypted too, even if the target bucket has no
-        // default encryption.
-        encryption = Some(bucket.info.settings.encryption.as_ref().map_or(Encryption::S3, Encryption::from));
+    if encryption.is_none() {
+        encryption = encryption::for_copy_of(call, info.encryption.as_ref())?;
     }
     let mut headers = headers_of_copy(kept, replaces, &info.headers, replaces_tags);
     if let Some(content_type) = local_header(call, NEW_CONTENT_TYPE) {

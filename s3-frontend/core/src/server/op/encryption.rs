@@ -157,23 +157,14 @@ pub(crate) async fn check_of_upload(call: &Call<'_>, upload: UploadId) -> S3Resu
     }
 }
 
-/// Fails if a part would store the bytes of a source with SSE-S3 or SSE-KMS without encryption. CopyObject
-/// encrypts such a copy, but the encryption of a multipart upload is fixed before its sources are known.
-pub(crate) async fn check_copied_part(
-    call: &Call<'_>,
-    upload: UploadId,
-    source: Option<&EncryptionScheme>,
-) -> S3Result<()> {
-    if !matches!(source, Some(EncryptionScheme::S3 | EncryptionScheme::Kms { .. }))
-        || call.store.upload_settings(call.bucket(), call.key(), upload).await?.encryption.is_some()
-    {
-        return Ok(());
+/// Returns the encryption of a copy whose request specifies none. If the source uses SSE-S3 or SSE-KMS, the copy
+/// is encrypted too, even if the target bucket has no default encryption.
+pub(crate) fn for_copy_of(call: &Call<'_>, source: Option<&EncryptionScheme>) -> S3Result<Option<Encryption>> {
+    if !matches!(source, Some(EncryptionScheme::S3 | EncryptionScheme::Kms { .. })) {
+        return Ok(None);
     }
-    Err(Code::InvalidRequest.with_message(
-        "The source is encrypted, but this multipart upload would store its copy without encryption. Create the upload \
-         with x-amz-server-side-encryption (aws s3 cp --sse AES256), or give the target bucket a default encryption. For \
-         a copy without encryption, download the object and upload it again.",
-    ))
+    let bucket = call.allowed_bucket()?;
+    Ok(Some(bucket.info.settings.encryption.as_ref().map_or(Encryption::S3, Encryption::from)))
 }
 
 fn method_not_supported(method: &str) -> S3Error {

@@ -53,7 +53,6 @@ pub(crate) async fn upload_part_copy(call: &Call<'_>) -> S3Result<Response> {
     let upload = requested_upload(call)?;
     encryption::check_of_upload(call, upload).await?;
     let object = source.open(call).await?;
-    encryption::check_copied_part(call, upload, object.info().encryption.as_ref()).await?;
     let range = match write_condition::header(call.head, "x-amz-copy-source-range")? {
         None => 0..object.info().size,
         Some(text) => source_range(text, object.info().size)?,
@@ -75,8 +74,15 @@ pub(crate) async fn upload_part_copy(call: &Call<'_>) -> S3Result<Response> {
         compression: target.compression.clone(),
         etags: target.etags,
     };
+    let store = call.allowed_store()?;
+    // A part with an SSE-C key is encrypted with that key, or is refused.
+    if request.customer_key.is_none()
+        && let Some(encryption) = encryption::for_copy_of(call, object.info().encryption.as_ref())?
+    {
+        store.encrypt_upload(call.bucket(), call.key(), upload, encryption).await?;
+    }
     let source_version = object.info().version;
-    let (stored, scheme) = call.allowed_store()?.copy_part(request, object, range).await?;
+    let (stored, scheme) = store.copy_part(request, object, range).await?;
 
     let mut xml = XmlWriter::with_root("CopyPartResult");
     copy_result(

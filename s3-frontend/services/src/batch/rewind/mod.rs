@@ -302,6 +302,7 @@ impl<'a> Rewinder<'a> {
                     headers: headers.clone(),
                     lock: ObjectLock::default(),
                     encryption: source.encryption.clone(),
+                    has_late_key: false,
                     initiator: String::new(),
                 };
                 let tags = Some(Tags::of_object(&headers));

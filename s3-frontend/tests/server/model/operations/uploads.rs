@@ -102,11 +102,16 @@ pub fn copy_part(run: &mut Run, target: &Target) -> Option<()> {
             .named_in(request)
             .header("x-amz-copy-source-range", &format!("bytes={first}-{}", whole.len() - 1)),
     };
-    // An upload without encryption refuses a source with SSE-S3, which a bucket's default may have caused.
+    // An upload with unencrypted parts refuses a source with SSE-S3, which a bucket's default may have caused.
     let may_be_encrypted = source.object.encryption == Encryption::Managed
         || run.state.bucket(target).has_had_default_encryption;
     let is_certain = source.is_certain && !(may_be_encrypted && upload.object.encryption == Encryption::None);
     let sent = add_part(run, target, &mut upload, Body(whole.slice(first..)), is_certain, fill);
+    if source.object.encryption == Encryption::Managed && upload.object.encryption == Encryption::None {
+        // A request that has failed may still have made the upload encrypted, so such an upload is left behind.
+        sent?;
+        upload.object.encryption = Encryption::Managed;
+    }
     run.state.bucket(target).uploads.push(upload);
     sent
 }

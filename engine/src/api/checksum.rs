@@ -38,6 +38,11 @@ impl ChecksumAlgorithm {
         }
     }
 
+    /// Whether the checksum of a whole body can be computed from the checksums of its parts.
+    pub fn is_crc(self) -> bool {
+        matches!(self, ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c | ChecksumAlgorithm::Crc64Nvme)
+    }
+
     /// Returns the number that identifies the algorithm in records and wire messages.
     pub(crate) fn code(self) -> u8 {
         match self {

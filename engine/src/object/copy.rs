@@ -6,9 +6,10 @@ use super::put::{Stored, commit_part, is_compressed, owner_of_part};
 use super::store::Store;
 use crate::api::{
     Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagDigest, ETagKind, Encryption, EncryptionScheme,
-    INTELLIGENT_TIERING, ObjectError, ObjectHeaders, PartInfo, PutOutcome, PutRequest, STORAGE_CLASS,
+    INTELLIGENT_TIERING, ObjectError, ObjectHeaders, ObjectInfo, PartInfo, PutOutcome, PutRequest, STORAGE_CLASS,
     UploadPartRequest,
 };
+use crate::digest::{PartDigest, multipart_checksum};
 use crate::partition::borrowing::{borrow, borrow_all};
 use crate::partition::classes::Location;
 use crate::records::manifest::{BodyPart, Borrowed, ChunkOwner, Manifest, PartRecord, SealedKey};
@@ -33,7 +34,8 @@ enum DataKeyOfCopy {
 
 impl Store {
     /// Writes the whole source as the current version of another key, as [`Store::put`] does. If the source
-    /// was opened with [`Store::open_to_copy`], the copy may share the source's ETag, checksum and parts.
+    /// was opened with [`Store::open_to_copy`], the copy may share the source's ETag and parts. If the request
+    /// names a checksum algorithm, the copy gets a checksum of the whole object, and never a composite one.
     pub async fn copy(&self, request: PutRequest, source: ObjectReader) -> Result<PutOutcome, ObjectError> {
         if source.at_store.is_some()
             && let Some(outcome) = Box::pin(self.copy_through(&request, &source)).await?
@@ -41,7 +43,7 @@ impl Store {
             return Ok(outcome);
         }
         let owner = self.new_version(&request).await?;
-        let lendable = source.lendable.as_deref().filter(|lendable| self.may_share(lendable, &request));
+        let lendable = source.lendable.as_deref().filter(|lendable| self.may_share(lendable, source.info(), &request));
         let data_key = match lendable {
             Some(lendable) => self.data_key_of_copy(lendable, &request, &owner).await?,
             None => None,
@@ -80,10 +82,10 @@ impl Store {
     /// Returns whether a copy may borrow the source's body. The source must be large enough to be worth a
     /// loan, and must already have the storage class, checksum, kind of ETag and compression that the request
     /// needs. Encryption is not checked here.
-    fn may_share(&self, lendable: &LendableBody, request: &PutRequest) -> bool {
+    fn may_share(&self, lendable: &LendableBody, info: &ObjectInfo, request: &PutRequest) -> bool {
         let source = &lendable.manifest;
         let has_checksum = request.checksum.as_ref().is_none_or(|wanted| {
-            source.checksum.as_ref().is_some_and(|known| known.algorithm == wanted.algorithm)
+            whole_checksum(info).is_some_and(|known| known.algorithm == wanted.algorithm)
         });
         let stored_class = |headers: &ObjectHeaders| {
             let (_, class) = headers.iter().find(|(name, _)| name == STORAGE_CLASS)?;
@@ -152,7 +154,12 @@ impl Store {
                     let mut copy =
                         Manifest { modified_unix_ms: core.wall_unix_ms(), lock: request.lock, ..copy };
                     match data_key {
-                        DataKeyOfCopy::Own(sealed) => copy.encryption = sealed,
+                        DataKeyOfCopy::Own(sealed) => {
+                            copy.encryption = sealed;
+                            if request.checksum.is_some() {
+                                copy.checksum = whole_checksum(source.info());
+                            }
+                        }
                         DataKeyOfCopy::OfSource => {
                             let ChunkOwner { bucket, version, .. } = lendable.sealed_for;
                             copy.sharing.sealed_for = copy.encryption.as_ref().map(|_| (bucket, version));
@@ -248,6 +255,21 @@ impl Store {
         count(&core.counters.bytes_copied_by_reference, size);
         Ok(Some(PartInfo { number, size, etag: etag.text(), modified_unix_ms, checksum }))
     }
+}
+
+/// Returns the checksum of the whole object, if it is known without reading the body. Instead of a composite
+/// CRC, the result is the CRC that the CRCs of the parts combine to.
+fn whole_checksum(object: &ObjectInfo) -> Option<Checksum> {
+    let Checksum { algorithm, kind, .. } = *object.checksum.as_ref()?;
+    if kind == ChecksumKind::FullObject {
+        return object.checksum.clone();
+    }
+    let kind = ChecksumKind::FullObject;
+    let of_parts = object.parts.iter().map(|part| Some(Checksum { algorithm, kind, value: part.checksum.clone()? }));
+    let checksums: Vec<Option<Checksum>> = of_parts.collect();
+    let parts = object.parts.iter().zip(&checksums);
+    let parts: Vec<_> = parts.map(|(part, sum)| PartDigest { size: part.size, checksum: sum.as_ref() }).collect();
+    multipart_checksum(algorithm, kind, &parts)
 }
 
 /// Returns whether a copy may keep the source's ETag. If MD5 ETags are wanted, a CRC64NVME ETag cannot be

@@ -326,14 +326,9 @@ impl ObjectReader {
         ObjectReader { customer_key: Some(customer_key), ..self }
     }
 
-    /// Disables sharing, so that a copy of this object gets its own bytes, ETag and checksum.
-    pub fn unshared(self) -> ObjectReader {
-        ObjectReader { lendable: None, at_store: None, ..self }
-    }
-
-    /// Ensures that a copy of this object gets none of the tags that the object has at a gateway bucket's
-    /// remote store. To that end, the remote store is not allowed to make the copy itself.
-    pub fn without_remote_tags(self) -> ObjectReader {
+    /// Keeps the remote store of a gateway bucket from making a copy of this object itself. Such a copy could have
+    /// the object's remote tags, or its composite checksum.
+    pub fn without_remote_copy(self) -> ObjectReader {
         ObjectReader { at_store: None, ..self }
     }
 

@@ -9,7 +9,7 @@
 use super::store::Store;
 use super::verified_body::VerifiedBody;
 use crate::api::{
-    BodyError, BodySource, ChecksumAlgorithm, ChecksumKind, CompletePart, CompleteUploadRequest,
+    BodyError, BodySource, ChecksumKind, CompletePart, CompleteUploadRequest,
     CreateUploadRequest, Encryption, Filling, LONG_PUT_BYTES_MAX, ObjectError, PutOutcome, PutRequest,
     UploadPartRequest,
 };
@@ -39,12 +39,7 @@ impl Store {
         // Only a CRC of the whole object can be computed from the checksums of the parts. A checksum of
         // another algorithm is verified, and the object gets the default checksum.
         let algorithm = request.checksum.as_ref().map(|sent| sent.algorithm);
-        let crc = algorithm.filter(|algorithm| {
-            matches!(
-                algorithm,
-                ChecksumAlgorithm::Crc32 | ChecksumAlgorithm::Crc32c | ChecksumAlgorithm::Crc64Nvme
-            )
-        });
+        let crc = algorithm.filter(|algorithm| algorithm.is_crc());
         let create = CreateUploadRequest {
             bucket: request.bucket.clone(),
             key: request.key.clone(),

@@ -314,3 +314,19 @@ def test_parts_have_the_checksum_of_their_upload(s3, bucket):
     upload_id = s3.create_multipart_upload(Bucket=bucket, Key="k", ChecksumAlgorithm="SHA256")["UploadId"]
     with refused(400, "InvalidRequest"):
         s3.upload_part(Bucket=bucket, Key="k", UploadId=upload_id, PartNumber=1, Body=b"x", ChecksumAlgorithm="CRC32")
+
+
+@pytest.mark.parametrize("algorithm", ["CRC32", "CRC32C", "SHA256", "XXHASH3"])
+def test_the_copy_of_an_object_with_a_composite_checksum_has_a_checksum_of_the_whole(s3, wire, bucket, algorithm):
+    bodies = [body(5 * MIB, 1), body(1000, 2)]
+    upload_id, parts = multipart(s3, bucket, bodies, algorithm, "COMPOSITE")
+    source = s3.complete_multipart_upload(Bucket=bucket, Key="k", UploadId=upload_id, MultipartUpload={"Parts": parts})
+    expected = checksum(algorithm, b"".join(bodies))
+    for key, original, asked in [("copy", "k", {}), ("asked", "k", {"ChecksumAlgorithm": algorithm}), ("second", "copy", {})]:
+        result = s3.copy_object(Bucket=bucket, Key=key, CopySource=f"{bucket}/{original}", **asked)["CopyObjectResult"]
+        assert (result[field(algorithm)], result["ChecksumType"]) == (expected, "FULL_OBJECT")
+        answer = wire.get(bucket, key, **{"x-amz-checksum-mode": "ENABLED"})
+        assert (answer.headers[header(algorithm)], answer.headers["x-amz-checksum-type"]) == (expected, "FULL_OBJECT")
+        assert answer.body == b"".join(bodies)
+        # The CRC of the whole follows from those of the parts, so the copy still shares the bytes of its source.
+        assert (result["ETag"] == source["ETag"]) == algorithm.startswith("CRC")

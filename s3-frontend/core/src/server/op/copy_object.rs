@@ -110,15 +110,9 @@ pub async fn copy_object_if(
         etags: bucket.etags,
     };
     let source_version = info.version;
-    // A client that names an algorithm wants a checksum of the whole object. A copy by reference would keep
-    // the source's composite checksum, so the bytes are copied instead.
-    let is_composite = info.checksum.as_ref().is_some_and(|known| known.kind == ChecksumKind::Composite);
-    let object = if is_composite && call.header("x-amz-checksum-algorithm").is_some() {
-        object.unshared()
-    } else {
-        object
-    };
-    let object = if replaces_tags { object.without_remote_tags() } else { object };
+    // A client that names an algorithm wants a checksum of the whole object, which some remote stores do not compute.
+    let needs_new_checksum = has_composite_checksum(info) && call.header("x-amz-checksum-algorithm").is_some();
+    let object = if replaces_tags || needs_new_checksum { object.without_remote_copy() } else { object };
     let stored = call.allowed_store()?.copy(request, object).await;
     let stored = write_condition::after_write(call, stored).await.map_err(|error| match error {
         // The condition that failed was added by this function, not by the client, so the error becomes
@@ -217,11 +211,21 @@ fn is_replaced(call: &Call<'_>, name: &str) -> S3Result<bool> {
     }
 }
 
-/// Returns the checksum to compute for a copy, with the requested algorithm or else the source's algorithm.
+fn has_composite_checksum(object: &ObjectInfo) -> bool {
+    object.checksum.as_ref().is_some_and(|known| known.kind == ChecksumKind::Composite)
+}
+
+/// Returns the checksum to compute for a copy, with the requested algorithm or else the source's algorithm. As at
+/// AWS, it is a checksum of the whole object, even if the source has a composite checksum.
 fn checksum_of_copy(call: &Call<'_>, source: &ObjectInfo) -> S3Result<Option<ChecksumRequest>> {
     let algorithm = match call.header("x-amz-checksum-algorithm") {
         Some(name) => Some(checksum::algorithm_named(name)?),
-        None => source.checksum.as_ref().map(|stored| stored.algorithm),
+        // A copy that is too large for AWS would be written in parts, and could then get no checksum of the whole
+        // object but a CRC. Such a copy rather shares the bytes and the checksum of its source.
+        None => {
+            let algorithm = source.checksum.as_ref().map(|stored| stored.algorithm);
+            algorithm.filter(|algorithm| algorithm.is_crc() || !call.store.puts_in_parts(source.size))
+        }
     };
     Ok(algorithm.map(|algorithm| ChecksumRequest { algorithm, expected: None }))
 }

@@ -525,6 +525,12 @@ pub(crate) const EVENTS_RETRY_MAX: Duration = Duration::from_secs(30);
 pub(crate) const TARGET_AWAY_MAX: Duration = Duration::from_secs(5);
 /// How long the removal of a bucket waits for the notifications of its last events.
 pub(crate) const LAST_EVENTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// The event of a read is dropped if the rules of its bucket cannot be read for this long.
+pub(crate) const READ_EVENT_ROUTING_MAX: Duration = Duration::from_secs(60);
+/// The event of a read is dropped if its target still refuses it after this time.
+pub(crate) const READ_EVENT_DELIVERY_MAX: Duration = Duration::from_secs(3600);
+/// How long a stopping node waits for the events of its last reads to reach targets that work.
+pub(crate) const LAST_READ_EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 // ---- What operators see ----
 

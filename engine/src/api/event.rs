@@ -1,8 +1,6 @@
 //! Events on the objects of buckets that have notifications.
 
-use super::{
-    DocumentId, ObjectHeaders, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING, VersionId,
-};
+use super::{DocumentId, ObjectHeaders, ObjectInfo, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING, VersionId};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
@@ -81,10 +79,29 @@ pub enum EventKind {
     /// A batch job requests replication of the version to [`EventDetails::target`], or the version's lock has
     /// changed: see [`EventDetails::lock_edit`]. Clients are not notified of this event.
     ToReplicate,
+    /// A client has read the object. Such an event is never stored: see
+    /// [`Store::report_read`](crate::object::store::Store::report_read).
+    #[serde(skip)]
+    Read(ReadKind),
+}
+
+/// What a client has read of an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadKind {
+    /// The body, with GetObject or SelectObjectContent.
+    Get,
+    /// The headers, with HeadObject.
+    Head,
+    /// The attributes, with GetObjectAttributes.
+    Attributes,
+    /// The retention, with GetObjectRetention.
+    Retention,
+    /// The legal hold, with GetObjectLegalHold.
+    LegalHold,
 }
 
 impl EventKind {
-    /// The name in S3, without `s3:`.
+    /// The name in S3, without `s3:`. Only MinIO has names for reads.
     pub fn name(self) -> &'static str {
         match self {
             EventKind::Put => "ObjectCreated:Put",
@@ -99,6 +116,11 @@ impl EventKind {
             EventKind::Untagged => "ObjectTagging:Delete",
             EventKind::Acl => "ObjectAcl:Put",
             EventKind::ToReplicate => "Replication:Requested",
+            EventKind::Read(ReadKind::Get) => "ObjectAccessed:Get",
+            EventKind::Read(ReadKind::Head) => "ObjectAccessed:Head",
+            EventKind::Read(ReadKind::Attributes) => "ObjectAccessed:Attributes",
+            EventKind::Read(ReadKind::Retention) => "ObjectAccessed:GetRetention",
+            EventKind::Read(ReadKind::LegalHold) => "ObjectAccessed:GetLegalHold",
         }
     }
 }
@@ -125,7 +147,8 @@ pub struct Event {
     /// The number of the change feed that the bucket had at the time of the event: see
     /// [`BucketSettings::feed`](super::BucketSettings::feed).
     pub feed: Option<u64>,
-    /// The event's sequence number. It increases among the events of one key.
+    /// The event's sequence number. It increases among the changes of one key. The number of a read is lower than
+    /// that of any change.
     pub number: u128,
 }
 
@@ -233,6 +256,24 @@ impl LockEdit {
 const LOCK_EDIT: &str = "lock";
 
 impl EventDetails {
+    /// Builds the details of a read of `object` at the time `unix_ms`, without a requester.
+    pub fn of_read(kind: ReadKind, key: &str, object: &ObjectInfo, unix_ms: u64) -> EventDetails {
+        EventDetails {
+            kind: EventKind::Read(kind),
+            key: key.to_owned(),
+            version: object.version.map(|version| version.to_string()),
+            size: object.size,
+            etag: object.etag.clone(),
+            tagging: None,
+            headers: EventDetails::headers_of(&object.headers),
+            modified_unix_ms: object.modified_unix_ms,
+            unix_ms,
+            requester: None,
+            target: None,
+            former: None,
+        }
+    }
+
     /// Converts this event into an event about a lock change. Such an event is stored as `ToReplicate` with
     /// an empty target name.
     pub(crate) fn about_lock(self, edit: LockEdit) -> EventDetails {
@@ -300,6 +341,11 @@ pub trait EventHandler {
     /// Returns the notifications that the bucket's rules produce for an event, or `None` if the rules cannot
     /// be read at the moment.
     fn route<'a>(&'a self, event: &'a Event) -> LocalBoxFuture<'a, Option<Notifications>>;
+    /// Whether the `rules` of a bucket may call for an event about this read. Must be cheap, and return true if
+    /// the rules would have to be loaded.
+    fn may_want_read(&self, _bucket: BucketId, _rules: DocumentId, _kind: ReadKind, _key: &str) -> bool {
+        false
+    }
     /// Sends a notification to a target. An error explains why the target did not accept it. If only part of
     /// the work is done, returns a notification for the rest. That notification replaces the original, even
     /// if the node crashes, and is sent next.

@@ -22,6 +22,7 @@ pub(crate) mod keys;
 pub(crate) mod led_partitions;
 pub(crate) mod messaging;
 pub(crate) mod raft;
+pub(crate) mod read_events;
 pub(crate) mod reads;
 pub(crate) mod remotes;
 pub(crate) mod root_view;
@@ -127,6 +128,8 @@ pub(crate) struct Core {
     /// The `INTELLIGENT_TIERING` versions that clients have read, and whose time on the local disks has yet
     /// to be extended. A background task takes the entries and records the extension.
     pub(crate) read_lately: RefCell<BTreeMap<ObjectId, ChunkOwner>>,
+    /// The events of reads that wait to be sent.
+    pub(crate) read_events: read_events::ReadEvents,
     /// The erasure codecs, compressor and hashers that process bodies.
     pub(crate) codecs: Codecs,
     /// Limits on the memory and concurrency of work in progress.
@@ -222,6 +225,7 @@ impl Core {
                     .max(remotes::REMOTE_BYTES_MAX / 4),
             ),
             read_lately: RefCell::default(),
+            read_events: read_events::ReadEvents::new(&parts.options.sizing, parts.exchange.cores()),
             latencies: DiskLatencies::new(parts.options.hard_disks),
             options: parts.options,
             limits: parts.limits,

@@ -6,8 +6,8 @@ use super::put::{Stored, commit_part, is_compressed, owner_of_part};
 use super::store::Store;
 use crate::api::{
     Checksum, ChecksumAlgorithm, ChecksumKind, ETag, ETagDigest, ETagKind, Encryption, EncryptionScheme,
-    INTELLIGENT_TIERING, ObjectError, ObjectHeaders, ObjectInfo, PartInfo, PutOutcome, PutRequest, STORAGE_CLASS,
-    UploadPartRequest,
+    INTELLIGENT_TIERING, ObjectError, ObjectHeaders, ObjectInfo, PartInfo, PutOutcome, PutRequest,
+    STORAGE_CLASS, UploadPartRequest,
 };
 use crate::digest::{PartDigest, multipart_checksum};
 use crate::partition::borrowing::{borrow, borrow_all};
@@ -43,7 +43,8 @@ impl Store {
             return Ok(outcome);
         }
         let owner = self.new_version(&request).await?;
-        let lendable = source.lendable.as_deref().filter(|lendable| self.may_share(lendable, source.info(), &request));
+        let lendable =
+            source.lendable.as_deref().filter(|lendable| self.may_share(lendable, source.info(), &request));
         let data_key = match lendable {
             Some(lendable) => self.data_key_of_copy(lendable, &request, &owner).await?,
             None => None,
@@ -265,10 +266,12 @@ fn whole_checksum(object: &ObjectInfo) -> Option<Checksum> {
         return object.checksum.clone();
     }
     let kind = ChecksumKind::FullObject;
-    let of_parts = object.parts.iter().map(|part| Some(Checksum { algorithm, kind, value: part.checksum.clone()? }));
+    let of_parts =
+        object.parts.iter().map(|part| Some(Checksum { algorithm, kind, value: part.checksum.clone()? }));
     let checksums: Vec<Option<Checksum>> = of_parts.collect();
     let parts = object.parts.iter().zip(&checksums);
-    let parts: Vec<_> = parts.map(|(part, sum)| PartDigest { size: part.size, checksum: sum.as_ref() }).collect();
+    let parts: Vec<_> =
+        parts.map(|(part, sum)| PartDigest { size: part.size, checksum: sum.as_ref() }).collect();
     multipart_checksum(algorithm, kind, &parts)
 }
 

@@ -9,9 +9,8 @@
 use super::store::Store;
 use super::verified_body::VerifiedBody;
 use crate::api::{
-    BodyError, BodySource, ChecksumKind, CompletePart, CompleteUploadRequest,
-    CreateUploadRequest, Encryption, Filling, LONG_PUT_BYTES_MAX, ObjectError, PutOutcome, PutRequest,
-    UploadPartRequest,
+    BodyError, BodySource, ChecksumKind, CompletePart, CompleteUploadRequest, CreateUploadRequest,
+    Encryption, Filling, LONG_PUT_BYTES_MAX, ObjectError, PutOutcome, PutRequest, UploadPartRequest,
 };
 use buckets_ring::id::UploadId;
 

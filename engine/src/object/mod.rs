@@ -31,6 +31,7 @@ mod mirror;
 mod multipart;
 mod overlay;
 mod put;
+mod read_events;
 pub mod recent_renames;
 mod remote_objects;
 mod remotes;

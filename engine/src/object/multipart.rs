@@ -3,8 +3,8 @@
 use super::gateway::check_native;
 use super::store::{Kind, Store};
 use crate::api::{
-    CompleteUploadRequest, CreateUploadRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders, ObjectLock, PutOutcome, UploadSettings,
-    WriteCondition,
+    CompleteUploadRequest, CreateUploadRequest, Encryption, EncryptionScheme, ObjectError, ObjectHeaders,
+    ObjectLock, PutOutcome, UploadSettings, WriteCondition,
 };
 use crate::net::message::{Refusal, partition_op};
 use crate::records::format_level::{LATE_KEYS, LEVEL_OF_KEYLESS_COMPLETIONS};
@@ -84,7 +84,8 @@ impl Store {
         let bucket = match self.kind_of(bucket).await? {
             Kind::Own(bucket) => bucket,
             Kind::Gateway(bucket, _) => {
-                check_native(key, &ObjectHeaders::new(), ObjectLock::default(), Some(&encryption)).map(|()| bucket)?
+                check_native(key, &ObjectHeaders::new(), ObjectLock::default(), Some(&encryption))
+                    .map(|()| bucket)?
             }
         };
         LATE_KEYS.check(&self.topology())?;

@@ -733,8 +733,8 @@ pub(crate) async fn count_events(core: &Rc<Core>, group: GroupId) -> Result<(), 
     Ok(())
 }
 
-/// Returns the backlog of each target in the partitions that this core leads. The entry with an empty name
-/// counts the events whose targets are not known yet.
+/// Returns the backlog of each target in the partitions that this core leads, and among the events of its
+/// reads. The entry with an empty name counts the events whose targets are not known yet.
 pub(crate) async fn waiting_events(core: &Core) -> BTreeMap<String, WaitingEvents> {
     let leads = |group, term| core.leader_term(group) == Some(term);
     let mut of_targets = BTreeMap::from([(String::new(), WaitingEvents::default())]);
@@ -748,6 +748,9 @@ pub(crate) async fn waiting_events(core: &Core) -> BTreeMap<String, WaitingEvent
             EventWork::Route => String::new(),
             EventWork::Notify(target) => target,
         };
+        of_targets.entry(target).or_default().add(waiting);
+    }
+    for (target, waiting) in core.read_events.held_up(core.env.now()) {
         of_targets.entry(target).or_default().add(waiting);
     }
     of_targets

@@ -256,7 +256,12 @@ fn records_of_partitions() -> Vec<String> {
     let removal = RemovedVersion { order: 1 << 62, is_null: true, lock: LOCK_STAMPS, unix_ms: 24 };
     [
         lines("Manifest", manifests(), Manifest::encode, Manifest::decode),
-        lines("Upload", [UploadRecord { has_late_key: true, ..upload.clone() }, upload], UploadRecord::encode, UploadRecord::decode),
+        lines(
+            "Upload",
+            [UploadRecord { has_late_key: true, ..upload.clone() }, upload],
+            UploadRecord::encode,
+            UploadRecord::decode,
+        ),
         lines("Part", uploaded, PartRecord::encode, PartRecord::decode),
         lines("Garbage", garbage, GarbageRecord::encode, GarbageRecord::decode),
         lines("Rename", [rename], RenameRecord::encode, RenameRecord::decode),

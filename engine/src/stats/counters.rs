@@ -128,7 +128,7 @@ counters! {
         packs_removed,
         /// Events that have left their queue, not counting those that were set aside.
         events_delivered,
-        /// Events that were dropped, because too many waited and the node is set to drop events.
+        /// Events that were dropped: events of reads that their target did not take in time, and others if too many waited and the node is set to drop events.
         events_dropped,
         /// Objects deleted by a lifecycle rule.
         objects_expired,

@@ -3,7 +3,8 @@
 use crate::replication::{self, Change, LARGE_BYTES_MIN, rule_changes};
 use crate::{notification_targets, sites};
 use buckets_engine::api::{
-    AccountId, ConfirmLead, Event, EventHandler, Notifications, SiteChange, site_of_queue,
+    AccountId, ConfirmLead, DocumentId, Event, EventHandler, Notifications, ReadKind, SiteChange,
+    site_of_queue,
 };
 use buckets_ring::id::BucketId;
 use buckets_s3_core::protocol::date::parse_iso8601_millis;
@@ -96,6 +97,14 @@ impl EventHandler for EventSender {
         self.find_route(event).boxed_local()
     }
 
+    fn may_want_read(&self, bucket: BucketId, rules: DocumentId, kind: ReadKind, key: &str) -> bool {
+        let Some(shared) = self.0.upgrade() else { return false };
+        let is_unwanted = shared.look_at_cached_rules(bucket, |document, cached| {
+            document == Some(rules) && !cached.want_read(kind, key, shared.options.is_as_minio())
+        });
+        is_unwanted != Some(true)
+    }
+
     fn notify<'a>(
         &'a self,
         target: &'a str,
@@ -137,7 +146,10 @@ impl EventHandler for EventSender {
             let target = replication::target_of_queue(target)?;
             let change = Change::read(notification).ok()?;
             self.0.upgrade()?.look_at_cached_rules(change.bucket(), |_, rules| {
-                rules.replication.as_ref().is_some_and(|rules| rule_changes::is_paused(rules, target, &change))
+                rules
+                    .replication
+                    .as_ref()
+                    .is_some_and(|rules| rule_changes::is_paused(rules, target, &change))
             })
         };
         paused() == Some(true)

@@ -25,7 +25,9 @@ fn with_source(seed: u64, level: u16, test: impl AsyncFnOnce(&Fixture, Client)) 
     machines.run(async {
         let mut root = fixture.client().await;
         root.put("/bucket", "").await.expect(200);
-        root.send(Request::new("PUT", "/bucket/source").header(ENCRYPTION, "AES256").body(SECRET)).await.expect(200);
+        root.send(Request::new("PUT", "/bucket/source").header(ENCRYPTION, "AES256").body(SECRET))
+            .await
+            .expect(200);
         test(&fixture, root).await;
     });
     assert_eq!(fixture.panics(), 0);
@@ -41,7 +43,8 @@ fn copied_part(upload: &str, number: u16) -> Request {
 
 /// Completes the upload with the parts that these replies have acknowledged, and reads the object.
 async fn complete(client: &mut Client, upload: &str, parts: &[(u16, &Reply)]) -> Reply {
-    let etag = |reply: &Reply| reply.header("etag").map(str::to_owned).or_else(|| reply.element("ETag")).unwrap();
+    let etag =
+        |reply: &Reply| reply.header("etag").map(str::to_owned).or_else(|| reply.element("ETag")).unwrap();
     let etags: Vec<_> = parts.iter().map(|(number, reply)| (*number, etag(reply))).collect();
     let parts: Vec<_> = etags.iter().map(|(number, etag)| (*number, etag.as_str())).collect();
     client.post(&format!("/bucket/copy?uploadId={upload}"), list(&parts)).await.expect(200);
@@ -107,8 +110,10 @@ fn racing_parts_are_all_encrypted_under_one_key_or_all_plain() {
                     fixture.env.sleep(Duration::from_micros(micros)).await;
                     client.send(request).await
                 };
-                let copies = join_all([1, 2, 3].map(|number| send(copied_part(&upload, number), round % 2 == 0)));
-                let (copied, mut sent) = join(copies, send(part(&upload, 4).body("plain"), round % 2 == 1)).await;
+                let copies =
+                    join_all([1, 2, 3].map(|number| send(copied_part(&upload, number), round % 2 == 0)));
+                let (copied, mut sent) =
+                    join(copies, send(part(&upload, 4).body("plain"), round % 2 == 1)).await;
                 let is_encrypted = copied[0].status == 200;
                 outcomes[usize::from(is_encrypted)] += 1;
                 assert!(copied.iter().all(|reply| reply.status == if is_encrypted { 200 } else { 400 }));
@@ -118,7 +123,8 @@ fn racing_parts_are_all_encrypted_under_one_key_or_all_plain() {
                 let sent = sent.expect(200);
                 // Only the last part may be small, so each round checks one of the parts.
                 let number = if is_encrypted { 1 + round as u16 / 2 % 4 } else { 4 };
-                let (reply, text) = copied.get(usize::from(number) - 1).map_or((&sent, "plain"), |reply| (reply, SECRET));
+                let (reply, text) =
+                    copied.get(usize::from(number) - 1).map_or((&sent, "plain"), |reply| (reply, SECRET));
                 let copy = complete(&mut root, &upload, &[(number, reply)]).await;
                 assert_eq!((copy.header(ENCRYPTION).is_some(), copy.text().as_str()), (is_encrypted, text));
             }

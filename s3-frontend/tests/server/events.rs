@@ -284,7 +284,7 @@ fn a_client_hears_of_events_while_it_listens() {
     with_options(0, Options::default(), |fixture| async move {
         let mut client = fixture.client().await;
         client.put("/bucket", "").await.expect(200);
-        // Reads produce no events, but clients request `s3:ObjectAccessed:*` by default, so it must be
+        // Listeners get no events of reads, but clients request `s3:ObjectAccessed:*` by default, so it must be
         // accepted.
         let listen =
             "/bucket?events=s3%3AObjectCreated%3A%2A&events=s3%3AObjectAccessed%3A%2A&prefix=in%2F&suffix=";

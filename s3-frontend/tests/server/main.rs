@@ -64,6 +64,7 @@ mod proxies;
 mod quotas;
 mod reach;
 mod reach_seeded;
+mod read_events;
 mod recent_renames;
 mod replication;
 mod rewind;

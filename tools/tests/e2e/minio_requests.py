@@ -164,7 +164,7 @@ ROWS = [
     *notification(),
     *notification(event="s3:Anything"),
     *notification(arn="arn:minio:sqs::other:webhook"),
-    *notification(event="s3:ObjectAccessed:*", ours="400 InvalidArgument"),
+    *notification(event="s3:ObjectAccessed:*"),
     *setting("/versions?notification", "<NotificationConfiguration/>"),
     Row("GET /plain?events=s3:Anything"),
     Row("GET /plain?events="),

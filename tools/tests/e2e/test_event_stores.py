@@ -38,9 +38,9 @@ def set_target(node, store, name, keys):
     mc(node, f"admin config set it notify_{SUBSYSTEMS[type(store)]}:{name} {pairs}")
 
 
-def notifying(s3, store, names):
+def notifying(s3, store, names, more_events=()):
     s3.create_bucket(Bucket="bucket")
-    events = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*"]
+    events = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", *more_events]
     rules = [{"QueueArn": f"arn:minio:sqs::{name}:{TYPES[type(store)]}", "Events": events} for name in names]
     s3.put_bucket_notification_configuration(Bucket="bucket", NotificationConfiguration={"QueueConfigurations": rules})
     return s3
@@ -62,7 +62,7 @@ def test_events_arrive_with_tls_and_outlast_a_restart_of_the_server(tmp_path, ki
     keys = all_keys(store, ODD_NAME)
     with Server("data", **variables(store, keys)) as node:
         trust(node, authority.pem)
-        s3 = notifying(node.start().client(), store, keys)
+        s3 = notifying(node.start().client(), store, keys, ["s3:ObjectAccessed:*"])
         with store.run():
             s3.put_object(Bucket="bucket", Key=ODD_KEY, Body=b"x")
             s3.put_object(Bucket="bucket", Key="gone", Body=b"x")
@@ -75,8 +75,11 @@ def test_events_arrive_with_tls_and_outlast_a_restart_of_the_server(tmp_path, ki
         wait_until(lambda: targets(node)["all"]["failure"], tell=node.log_tail)
         with store.run():
             wait_for_delivery(node, 6 * len(keys))
+            # The event of a read is appended, but replaces no entry in the format `namespace`.
+            s3.head_object(Bucket="bucket", Key=ODD_KEY)
+            wait_for_delivery(node, 7 * len(keys))
             arrived = [summary(record) for record in store.records(ODD_NAME)]
-            assert [size for key, _, size in arrived if key == ODD_KEY] == [1, 2, 3, 4]
+            assert [size for key, _, size in arrived if key == ODD_KEY] == [1, 2, 3, 4, 4]
             assert [name for key, name, _ in arrived if key == "gone"] == ["s3:ObjectCreated:Put", "s3:ObjectRemoved:Delete"]
             if "last" in keys:
                 last = {key: summary(record) for key, record in store.namespace("last").items()}

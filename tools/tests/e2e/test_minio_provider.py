@@ -22,11 +22,12 @@ pytestmark = [pytest.mark.long, pytest.mark.seconds(900)]
 SOURCES = pathlib.Path(__file__).parents[1] / "clients" / "madmin"
 
 # Refused here, as docs/reference/minio-differences.md says. The step after each reads what was there before.
-REFUSED = {"versioning: {} exclusions": "NotImplemented", "notification: {} reads": "InvalidArgument"}
+REFUSED = {"versioning: {} exclusions": "NotImplemented"}
 # MinIO does not return what was written.
 LOST_AT_MINIO = {"lifecycle: read uploads", "policy: read a principal"}
-# Only MinIO's meaning of policies and lifecycle rules allows these.
+# Only MinIO's meaning of policies, lifecycle rules and events allows these.
 NOT_AT_AWS = {
+    "notification: {} reads": "InvalidArgument",
     "bucket policy: {} actions of the account": "MalformedPolicy",
     "bucket policy: {} a user's name": "MalformedPolicy",
     "lifecycle: {} only kept versions": "MalformedXML",

@@ -212,8 +212,6 @@ def test_each_refusal_says_what_to_do(node, hook):
         said = mc(node, f"admin config {line} --json", works=False)
         assert expected in said and "hidden" not in json.loads(said)["error"]["cause"]["message"], said
     assert set(targets(node)) == before
-    mc(node, "mb it/reads")
-    assert "mc admin trace" in mc(node, "event add it/reads arn:minio:sqs::FIXED:webhook --event get", works=False)
 
 
 @pytest.mark.long

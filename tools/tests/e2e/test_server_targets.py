@@ -114,13 +114,14 @@ def test_webhooks_for_events_and_the_audit_log(tmp_path):
         s3.put_object(Bucket="kept", Key="scan.pdf")
         wait_for("/app", "Bearer hidden", "scan.pdf")
         wait_for("/audit", "Basic hidden", "scan.pdf")
+        # By default, mc also asks for the events of reads.
+        s3.get_object(Bucket="kept", Key="scan.pdf")
+        wait_for("/app", "Bearer hidden", "s3:ObjectAccessed:Get")
         notify(s3, "_", "s3:ObjectCreated:PutTagging")
         s3.put_object_tagging(Bucket="kept", Key="scan.pdf", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
         wait_for("/default", None, "s3:ObjectCreated:PutTagging")
-        with refused(400, "InvalidArgument"):
-            notify(s3, "_", "s3:ObjectAccessed:*")
-        ignored = [name for name in [*node.variables, "s3:ObjectAccessed:*"] if f"{name} is ignored" in node.log()]
-        assert ignored == ["MINIO_NOTIFY_WEBHOOK_QUEUE_DIR_MY_APP", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_OFF", "s3:ObjectAccessed:*"]
+        ignored = [name for name in node.variables if f"{name} is ignored" in node.log()]
+        assert ignored == ["MINIO_NOTIFY_WEBHOOK_QUEUE_DIR_MY_APP", "MINIO_NOTIFY_WEBHOOK_ENDPOINT_OFF"]
         assert "hidden" not in node.log() and "README is not trusted" in node.log()
 
 

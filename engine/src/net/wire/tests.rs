@@ -1113,7 +1113,13 @@ fn all_requests() -> Vec<Request> {
     let data_key = || Box::new(SealedKey { scheme: EncryptionScheme::S3, sealed: vec![1; 4] });
     let of_partitions = [
         PartitionOp::EncryptUpload { bucket: BUCKET, key: key(), upload: UPLOAD, data_key: data_key() },
-        PartitionOp::PutPart { bucket: BUCKET, key: key(), upload: UPLOAD, record: Box::new(part_record()), late_key: Some(data_key()) },
+        PartitionOp::PutPart {
+            bucket: BUCKET,
+            key: key(),
+            upload: UPLOAD,
+            record: Box::new(part_record()),
+            late_key: Some(data_key()),
+        },
         PartitionOp::CatchUp { bucket: BUCKET, key: key(), unlisted: Vec::new(), clock_offset_ms: 7 },
         PartitionOp::ReleaseEvents { target: key(), how: crate::api::Release::Discard, until: Some(1 << 70) },
         PartitionOp::ListRenames { from: Some(Bytes::from_static(b"row")), max: 7 },

@@ -8,8 +8,9 @@ use crate::api::{
 use crate::map::DiskState;
 use crate::net::message::{ChunkId, Leadership};
 use crate::records::manifest::{
-    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, SealedKey, UploadRecord, decode_settings, encode_settings,
-    get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme, put_sealed_key, sealed_key,
+    ChunkOwner, Loan, Manifest, PartRecord, RenameRecord, SealedKey, UploadRecord, decode_settings,
+    encode_settings, get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme,
+    put_sealed_key, sealed_key,
 };
 use crate::stats::report::NodeReport;
 use crate::stats::verified::VerifyFrom;

@@ -20,7 +20,9 @@ pub use loans::{Lending, Loan};
 pub use part::{BodyPart, Borrowed, Gap, Part, Parts, Placement};
 pub use remote::{Extent, RemoteBody, RemoteForm};
 pub(crate) use remote::{PIECE_BYTES, piece_key, piece_prefix, tier_folder};
-pub(crate) use v1::{get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme, put_sealed_key, sealed_key};
+pub(crate) use v1::{
+    get_etag, get_requester, get_scheme, put_etag, put_requester, put_scheme, put_sealed_key, sealed_key,
+};
 pub(crate) use whiteout::{Baseline, Fingerprint, Whiteout, fingerprint_of, hash_of_state, hash_of_tags};
 
 use crate::api::{

@@ -308,7 +308,16 @@ pub(super) fn upload(fields: &mut Fields<'_>) -> Result<UploadRecord, BadField> 
     if has_late_key {
         fields.expect("mark of a late key", 1)?;
     }
-    Ok(UploadRecord { initiated_unix_ms, begun_clock_ms, headers, lock, encryption, has_late_key, checksum, initiator })
+    Ok(UploadRecord {
+        initiated_unix_ms,
+        begun_clock_ms,
+        headers,
+        lock,
+        encryption,
+        has_late_key,
+        checksum,
+        initiator,
+    })
 }
 
 pub(super) fn encode_part_record(record: &PartRecord) -> Bytes {

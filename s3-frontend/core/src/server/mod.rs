@@ -414,6 +414,7 @@ impl Server {
             shared.env.sleep(DRAIN_INTERVAL).await;
         }
         let are_closed = self.connections() == 0;
+        shared.store.send_last_read_events().await;
         logs::access_log::write_last(shared).await;
         access::last_uses::report_at_end(shared).await;
         are_closed

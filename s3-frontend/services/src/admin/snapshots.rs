@@ -264,7 +264,8 @@ async fn undo(
     let tags = Some(Tags::of_object(&headers));
     let lock = ObjectLock::default();
     let initiator = String::new();
-    let restored = Some(UploadSettings { headers: headers.clone(), lock, encryption, has_late_key: false, initiator });
+    let restored =
+        Some(UploadSettings { headers: headers.clone(), lock, encryption, has_late_key: false, initiator });
     let values = NewValues { tags, restored, ..NewValues::default() };
     let restore = async move |put: &Call<'_>| {
         check_restore(put, bucket, epoch, &object).await?;

@@ -182,6 +182,7 @@ fn change_of(bucket: BucketId, event: &EventDetails) -> Option<Change> {
         EventKind::DeleteMarker => ChangeKind::Delete,
         EventKind::Tagged | EventKind::Untagged => ChangeKind::Tag,
         EventKind::Removed if former.is_some() => ChangeKind::Remove,
+        EventKind::Read(_) => return None,
         // As in AWS and MinIO, deletions by lifecycle rules are not replicated.
         EventKind::Removed | EventKind::Expired | EventKind::ExpiredWithMarker | EventKind::Acl => {
             return None;

@@ -87,7 +87,9 @@ async fn mark_as_failed(
     }
     let header = (ChangeableHeader::ReplicationTo(target.to_owned()), Some(FAILED.to_owned()));
     let store = shared.store.only(bucket.id);
-    store.set_header(&bucket.name, &change.key, version_of(change), header, WriteCondition::Always, None).await?;
+    store
+        .set_header(&bucket.name, &change.key, version_of(change), header, WriteCondition::Always, None)
+        .await?;
     Ok(true)
 }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
-    /// Stores the last event of each object.
+    /// Stores the last change of each object.
     Namespace,
     /// Stores all events.
     Access,
@@ -29,6 +29,12 @@ impl Format {
             Some("access") => Ok(Format::Access),
             Some(_) => Err("format: expected namespace or access".to_owned()),
         }
+    }
+
+    /// Whether the format leaves `event` out. The event of a read can arrive after later changes of its object,
+    /// and would then bring back an outdated or removed entry.
+    pub(super) fn leaves_out(self, event: &Notification) -> bool {
+        self == Format::Namespace && event.event_name.starts_with("s3:ObjectAccessed:")
     }
 
     /// Returns how `event` changes the entries. As in MinIO, creating a delete marker sets an entry instead

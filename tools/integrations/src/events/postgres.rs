@@ -270,6 +270,9 @@ impl Destination for Table {
 
     async fn publish(&self, connection: &Connection, document: String) -> Result<(), Undelivered> {
         let event = Notification::parse(&document)?;
+        if self.format.leaves_out(&event) {
+            return Ok(());
+        }
         let slow = |_| ForNow("the database is slow, or the table is locked".to_owned());
         let mut client = timeout(Self::TURN_TIMEOUT, connection.client.lock()).await.map_err(slow)?;
         self.commit(&mut client, &event).await.map_err(undelivered)

@@ -78,6 +78,9 @@ impl Destination for Key {
 
     async fn publish(&self, connection: &Connection, document: String) -> Result<(), Undelivered> {
         let event = Notification::parse(&document)?;
+        if self.format.leaves_out(&event) {
+            return Ok(());
+        }
         let (name, arguments) = match self.format.change(&event) {
             Change::Set => ("HSET", vec![event.key.clone(), entry(&event)]),
             Change::Remove => ("HDEL", vec![event.key]),

@@ -68,7 +68,9 @@ fn fitting_cores(wanted: usize, memory: Option<u64>) -> usize {
 fn configured_cores(configured: usize, memory: Option<u64>) -> (usize, Option<String>) {
     let cores = fitting_cores(configured, memory);
     let each = ByteSize(CORE_BYTES_MIN);
-    let why = format!("the node uses {cores} of the {configured} configured cores, because each needs {each} of memory");
+    let why = format!(
+        "the node uses {cores} of the {configured} configured cores, because each needs {each} of memory"
+    );
     (cores, (cores < configured).then_some(why))
 }
 

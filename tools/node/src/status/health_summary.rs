@@ -563,7 +563,7 @@ fn of_key_service(info: &ServerInfo) -> Option<Concern> {
 
 fn of_dropped_events(info: &ServerInfo) -> Option<Concern> {
     let title = format!("{} dropped since the nodes started", count(info.events_dropped, "event"));
-    let detail = "too many events were waiting for a target, and the nodes are set to drop events instead of refusing writes";
+    let detail = "a target did not take its events in time; events of reads are then dropped, and other events only if the nodes are set to drop them instead of refusing writes";
     (info.events_dropped > 0).then(|| concern(Severity::Note, title, detail))
 }
 

@@ -6,7 +6,7 @@ use crate::protocol::s3::key_filter::Side;
 use crate::protocol::s3::replication::ReplicationRules;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
-use buckets_engine::api::EventKind;
+use buckets_engine::api::{EventKind, ReadKind};
 use serde::{Deserialize, Serialize};
 
 const RULES_MAX: usize = 100;
@@ -38,9 +38,15 @@ const MINIO_NAMES: &[(EventKind, &str)] = &[
     (EventKind::ExpiredWithMarker, "ObjectRemoved:DeleteMarkerCreated"),
 ];
 
-/// The event type for reads. This server emits no such events, but `mc event add` subscribes to them by
-/// default.
-const READS: &str = "s3:ObjectAccessed:*";
+/// The event types for reads, which only MinIO has. `mc event add` subscribes to them by default.
+const READS: &[&str] = &[
+    "s3:ObjectAccessed:*",
+    "s3:ObjectAccessed:Get",
+    "s3:ObjectAccessed:Head",
+    "s3:ObjectAccessed:Attributes",
+    "s3:ObjectAccessed:GetRetention",
+    "s3:ObjectAccessed:GetLegalHold",
+];
 
 /// The error message for a duplicate rule. `mc event add --ignore-existing` sends a rule a second time, and
 /// recognizes the rejection by exactly this text.
@@ -104,9 +110,9 @@ pub fn target_of(arn: &str) -> Option<&str> {
 /// Returns the error for an unsupported event type. The message suggests what to use instead.
 fn unsupported_event(event: &str) -> S3Error {
     let message = match event {
-        _ if event.starts_with("s3:ObjectAccessed:") => {
-            "Events for reads are not supported: `mc admin trace` and the audit log show reads. With mc, name the others: \
-             mc event add --event put,delete"
+        _ if READS.contains(&event) => {
+            "Events for reads go only to notification rules, and only with compatibility = \"minio\". Otherwise, \
+             `mc admin trace` and the audit log show reads. With mc, name the other events: mc event add --event put,delete"
         }
         "s3:ObjectCreated:PutTagging" | "s3:ObjectCreated:DeleteTagging" => {
             "The events about tags are called s3:ObjectTagging:Put and s3:ObjectTagging:Delete."
@@ -135,7 +141,7 @@ impl NotificationRule {
     }
 
     /// Creates the rule for a client that listens for events. By default, clients also subscribe to events
-    /// that never occur here, so the event list is rejected only if none of its events can occur.
+    /// that a change feed never has, so the event list is rejected only if none of its events can occur.
     pub(crate) fn of_listener(
         events: Vec<String>,
         prefix: Option<&str>,
@@ -180,17 +186,11 @@ impl NotificationRule {
         both.into_iter().filter_map(|(side, filter)| Some((side, filter.as_deref()?)))
     }
 
-    pub(crate) fn names_reads(&self) -> bool {
-        self.events.iter().any(|event| event == READS)
-    }
-
-    /// Rejects unsupported event types. A rule that subscribes only to reads would never fire, so it is
-    /// rejected even in MinIO mode.
+    /// Rejects unsupported event types.
     fn check_events(&self, is_as_minio: bool) -> S3Result<()> {
-        let names_changes = self.events.iter().any(|event| event != READS);
         let is_of_minio = |event: &str| {
             MINIO_NAMES.iter().any(|(_, name)| event.strip_prefix("s3:") == Some(*name))
-                || event == READS && names_changes
+                || READS.contains(&event)
         };
         let is_known = |event: &str| EVENTS.contains(&event) || is_as_minio && is_of_minio(event);
         match self.events.iter().find(|event| !is_known(event)) {
@@ -231,6 +231,11 @@ fn name_new_rules(rules: &mut [NotificationRule]) -> S3Result<()> {
 impl NotificationRules {
     pub fn is_empty(&self) -> bool {
         self.rules.is_empty() && !self.has_feed && self.replication.is_none()
+    }
+
+    /// Whether a rule calls for an event about a read of `key`.
+    pub fn want_read(&self, kind: ReadKind, key: &str, is_as_minio: bool) -> bool {
+        self.rules.iter().any(|rule| rule.name_of(EventKind::Read(kind), key, is_as_minio).is_some())
     }
 
     /// Parses the body of PutBucketNotificationConfiguration. `find_target` resolves an ARN to the name of a

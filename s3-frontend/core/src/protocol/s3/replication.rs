@@ -94,7 +94,8 @@ impl ReplicationRule {
 
     /// Whether the rule's filter matches an object with this key and these tags.
     fn selects(&self, key: &str, tagging: Option<&str>) -> bool {
-        let has_tag = |tag: &String| tagging.is_some_and(|tagging| tagging.split('&').any(|present| present == tag));
+        let has_tag =
+            |tag: &String| tagging.is_some_and(|tagging| tagging.split('&').any(|present| present == tag));
         key.starts_with(&self.prefix) && self.tags.iter().all(has_tag)
     }
 

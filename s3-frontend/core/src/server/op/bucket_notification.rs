@@ -3,7 +3,7 @@
 use crate::protocol::json::to_json;
 use crate::protocol::limits::SMALL_XML_BYTES_MAX;
 use crate::protocol::s3::error::{Code, S3Result};
-use crate::protocol::s3::notification::{NotificationRule, NotificationRules};
+use crate::protocol::s3::notification::NotificationRules;
 use crate::server::call::Call;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
@@ -63,12 +63,6 @@ pub(super) async fn set_bucket_notification(call: &Call<'_>, document: &[u8]) ->
         *rules = NotificationRules { replication, has_feed, ..new.clone() };
     })
     .await?;
-    if new.rules.iter().any(NotificationRule::names_reads) {
-        tracing::warn!(
-            bucket = call.bucket(),
-            "s3:ObjectAccessed:* is ignored in a notification rule: reads cause no events"
-        );
-    }
     Ok(call.empty(200))
 }
 

@@ -19,9 +19,8 @@ use crate::server::op::{acl, encryption, object_lock, write_condition};
 use crate::server::quota::check_quota;
 use crate::server::response::Response;
 use buckets_engine::api::{
-    ACL, Checksum, ChecksumKind, ChecksumRequest, Created, ObjectError,
-    ObjectHeaders, ObjectInfo, PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId,
-    Versioning, WriteCondition,
+    ACL, Checksum, ChecksumKind, ChecksumRequest, Created, ObjectError, ObjectHeaders, ObjectInfo,
+    PutRequest, REPLICATION_TO, STORAGE_CLASS, SeenVersion, TAGGING, VersionId, Versioning, WriteCondition,
 };
 use buckets_policy::Action;
 
@@ -111,7 +110,8 @@ pub async fn copy_object_if(
     };
     let source_version = info.version;
     // A client that names an algorithm wants a checksum of the whole object, which some remote stores do not compute.
-    let needs_new_checksum = has_composite_checksum(info) && call.header("x-amz-checksum-algorithm").is_some();
+    let needs_new_checksum =
+        has_composite_checksum(info) && call.header("x-amz-checksum-algorithm").is_some();
     let object = if replaces_tags || needs_new_checksum { object.without_remote_copy() } else { object };
     let stored = call.allowed_store()?.copy(request, object).await;
     let stored = write_condition::after_write(call, stored).await.map_err(|error| match error {

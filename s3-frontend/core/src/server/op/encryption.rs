@@ -159,7 +159,10 @@ pub(crate) async fn check_of_upload(call: &Call<'_>, upload: UploadId) -> S3Resu
 
 /// Returns the encryption of a copy whose request specifies none. If the source uses SSE-S3 or SSE-KMS, the copy
 /// is encrypted too, even if the target bucket has no default encryption.
-pub(crate) fn for_copy_of(call: &Call<'_>, source: Option<&EncryptionScheme>) -> S3Result<Option<Encryption>> {
+pub(crate) fn for_copy_of(
+    call: &Call<'_>,
+    source: Option<&EncryptionScheme>,
+) -> S3Result<Option<Encryption>> {
     if !matches!(source, Some(EncryptionScheme::S3 | EncryptionScheme::Kms { .. })) {
         return Ok(None);
     }

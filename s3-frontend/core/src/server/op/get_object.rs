@@ -23,14 +23,15 @@ use crate::server::op::encryption;
 use crate::server::op::fork_tables;
 use crate::server::op::gateway::requested_part;
 use crate::server::op::put_object::checksum_headers;
+use crate::server::op::read_event::ReadEvent;
 use crate::server::op::redirect;
 use crate::server::op::restore_object::add_restore_state;
 use crate::server::op::upload_part::part_number;
 use crate::server::response::{Response, ResponseBody};
 use crate::server::services::fetch_missing;
 use buckets_engine::api::{
-    ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, RemoteParts, StoredPart,
-    TAGGING, VersionId,
+    ACL, DEFAULT_CONTENT_TYPE, ObjectError, ObjectInfo, ObjectLock, REPLICATION_TO, ReadKind, RemoteParts,
+    StoredPart, TAGGING, VersionId,
 };
 use std::ops::Range;
 
@@ -63,7 +64,12 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
         if requested.is_none() {
             add_expiration(call, &mut response.head, object.info()).await;
         }
-        let Some(range) = range.filter(|range| !range.is_empty()) else { return Ok(response) };
+        let Some(range) = range else { return Ok(response) };
+        let event = ReadEvent::new(call, ReadKind::Get, object.info());
+        if range.is_empty() {
+            event.send(call);
+            return Ok(response);
+        }
         // Requests with an SSE-C key are never redirected, because the client would send its key to another
         // host.
         if key.is_none()
@@ -84,6 +90,7 @@ pub(crate) async fn get_object(call: &Call<'_>) -> S3Result<Response> {
                 let is_all = first.len() as u64 == length && blocks.has_ended();
                 let rest = if is_all { None } else { Some(Box::new(blocks)) };
                 response.body = ResponseBody::Blocks { length, first, rest };
+                event.send(call);
                 return Ok(response);
             }
             Ok(None) => {
@@ -182,6 +189,7 @@ pub(crate) async fn head_object(call: &Call<'_>) -> S3Result<Response> {
     }
     if let Some(range) = range {
         response.body = ResponseBody::HeadOnly(range.end - range.start);
+        ReadEvent::new(call, ReadKind::Head, &info).send(call);
     }
     Ok(response)
 }

@@ -7,8 +7,9 @@ use crate::protocol::s3::object_headers::storage_class;
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, last_modified, version_header};
 use crate::server::op::encryption;
+use crate::server::op::read_event::ReadEvent;
 use crate::server::response::{Response, ResponseBody};
-use buckets_engine::api::{ObjectInfo, StoredPart};
+use buckets_engine::api::{ObjectInfo, ReadKind, StoredPart};
 
 const ATTRIBUTES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 /// The maximum number of parts in one response.
@@ -65,6 +66,7 @@ pub(crate) async fn get_object_attributes(call: &Call<'_>) -> S3Result<Response>
     let mut head = call.start_response(200);
     head.header("Last-Modified", last_modified(info.modified_unix_ms).as_str());
     version_header(&mut head, info.version);
+    ReadEvent::new(call, ReadKind::Attributes, &info).send(call);
     Ok(call.document_with(head, xml))
 }
 

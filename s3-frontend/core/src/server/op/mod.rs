@@ -47,6 +47,7 @@ pub(crate) mod post_object;
 pub mod public_access;
 mod put_archive;
 pub mod put_object;
+mod read_event;
 pub(super) mod redirect;
 pub(crate) mod rename_object;
 pub(crate) mod restore_object;

@@ -12,10 +12,12 @@ use crate::protocol::s3::object_headers::bypasses_governance;
 use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::protocol::s3::xml::writer::XmlWriter;
 use crate::server::call::{Call, NewValues};
+use crate::server::op::read_event::ReadEvent;
 use crate::server::request_body::RequestBody;
 use crate::server::response::Response;
 use buckets_engine::api::{
-    BucketLock, DefaultRetention, LockChange, ObjectLock, Retention, RetentionPeriod, SettingsChange,
+    BucketLock, DefaultRetention, LockChange, ObjectInfo, ObjectLock, ReadKind, Retention, RetentionPeriod,
+    SettingsChange,
 };
 
 /// AWS's limits for a default retention period.
@@ -78,7 +80,9 @@ pub(crate) async fn put_object_lock_configuration(
 }
 
 pub(crate) async fn get_object_retention(call: &Call<'_>) -> S3Result<Response> {
-    let retention = lock_of_version(call).await?.retention.ok_or(Code::NoSuchObjectLockConfiguration)?;
+    let object = lockable_version(call).await?;
+    let retention = object.lock.retention.ok_or(Code::NoSuchObjectLockConfiguration)?;
+    ReadEvent::new(call, ReadKind::Retention, &object).send(call);
     let mut xml = XmlWriter::with_root("Retention");
     xml.text("Mode", mode_name(retention.mode));
     xml.text("RetainUntilDate", date::iso8601_millis(retention.until_unix_ms).as_str());
@@ -94,7 +98,9 @@ pub(crate) async fn put_object_retention(call: &Call<'_>, body: &mut RequestBody
 }
 
 pub(crate) async fn get_object_legal_hold(call: &Call<'_>) -> S3Result<Response> {
-    let is_held = lock_of_version(call).await?.legal_hold.ok_or(Code::NoSuchObjectLockConfiguration)?;
+    let object = lockable_version(call).await?;
+    let is_held = object.lock.legal_hold.ok_or(Code::NoSuchObjectLockConfiguration)?;
+    ReadEvent::new(call, ReadKind::LegalHold, &object).send(call);
     let mut xml = XmlWriter::with_root("LegalHold");
     xml.text("Status", hold_name(is_held));
     Ok(call.document(xml))
@@ -106,11 +112,12 @@ pub(crate) async fn put_object_legal_hold(call: &Call<'_>, body: &mut RequestBod
     set_lock(&call.with_values(&values), LockChange::LegalHold(is_held)).await
 }
 
-async fn lock_of_version(call: &Call<'_>) -> S3Result<ObjectLock> {
+/// Returns the requested version. Fails if its bucket has no object lock.
+async fn lockable_version(call: &Call<'_>) -> S3Result<ObjectInfo> {
     if call.allowed_bucket()?.info.settings.lock.is_none() {
         return Err(Code::InvalidRequest.with_message(BUCKET_WITHOUT_LOCK));
     }
-    Ok(call.allowed_object().await?.lock)
+    call.allowed_object().await
 }
 
 async fn set_lock(call: &Call<'_>, change: LockChange) -> S3Result<Response> {

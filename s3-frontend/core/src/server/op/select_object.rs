@@ -6,11 +6,13 @@ use crate::protocol::s3::xml::reader::{self, MalformedXml};
 use crate::server::call::{Call, version_header};
 use crate::server::op::encryption;
 use crate::server::op::get_object::is_missing;
+use crate::server::op::read_event::ReadEvent;
 use crate::server::request_body::RequestBody;
 use crate::server::response::{Response, ResponseBody, StreamedBody};
 use crate::server::services::fetch_missing;
 use crate::server::streams::object_ranges::ObjectRanges;
 use crate::server::streams::select::SelectStream;
+use buckets_engine::api::ReadKind;
 use buckets_select::{Dialect, Request, RequestReader};
 
 pub(crate) async fn select_object(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Result<Response> {
@@ -28,6 +30,7 @@ pub(crate) async fn select_object(call: &Call<'_>, body: &mut RequestBody<'_>) -
     let mut head = call.start_response(200);
     head.header("Content-Type", "application/vnd.amazon.eventstream");
     version_header(&mut head, info.version);
+    ReadEvent::new(call, ReadKind::Get, &info).send(call);
     Ok(Response { head, body: ResponseBody::Streamed(StreamedBody::Select(Box::new(stream))) })
 }
 

@@ -19,6 +19,7 @@ const LABELS: Record<string, string> = {
   "s3:LifecycleExpiration:*": "Lifecycle rules delete objects",
   "s3:ObjectTagging:*": "Tags change",
   "s3:ObjectAcl:Put": "Access control lists change",
+  "s3:ObjectAccessed:*": "Objects are read",
 };
 
 export function NotificationSettings({ bucket }: { bucket: string }) {

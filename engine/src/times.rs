@@ -167,6 +167,8 @@ pub(crate) const RUNNING_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time between two rounds of chunk removal, unless there are too many chunks for one round. Each
 /// round costs two log writes per partition, which delay the writes of clients.
 pub(crate) const GARBAGE_ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the finding holds that the objects of a part with a waiting repair can or cannot be read.
+pub(crate) const UNAVAILABLE_PART_RECHECK: Duration = Duration::from_secs(60);
 /// The pause before garbage that could not be removed is tried again.
 pub(crate) const GARBAGE_RETRY: Duration = Duration::from_secs(30);
 
@@ -262,6 +264,10 @@ pub(crate) const LEADER_WORK_RETRY_MAX: Duration = Duration::from_millis(500);
 pub(crate) const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a stopping node checks whether its leaderships have been handed over.
 pub(crate) const HAND_OVER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a core tells other nodes that its uploads would fail without them.
+pub(crate) const NEED_OF_UPLOADS_INTERVAL: Duration = Duration::from_millis(200);
+/// How long a node counts as needed by the uploads of a core that has fallen silent.
+pub(crate) const NEED_OF_UPLOADS_EXPIRY: Duration = Duration::from_secs(5);
 /// How long a stopping node waits for in-flight requests from other nodes that began before the leadership
 /// hand-over was complete.
 pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,6 +1,9 @@
 //! Events on the objects of buckets that have notifications.
 
-use super::{DocumentId, ObjectHeaders, ObjectInfo, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING, VersionId};
+use super::{
+    DocumentId, ObjectHeaders, ObjectInfo, REPLICATION_SOURCE, REPLICATION_TO, STORAGE_CLASS, TAGGING,
+    VersionId,
+};
 use buckets_ring::id::BucketId;
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;

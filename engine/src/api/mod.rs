@@ -38,8 +38,9 @@ pub use epoch::Epoch;
 pub use error::ObjectError;
 pub use etag::{ETAG_CHARS_MAX, ETag, ETagKind};
 pub use event::{
-    ConfirmLead, Created, EVENT_QUEUE_FULL, Event, EventDetails, EventHandler, EventKind, Expiration, ReportExpirations, FeedPage,
-    FeedPosition, FormerVersion, LockEdit, Notifications, ReadKind, Release, Requester, Undelivered,
+    ConfirmLead, Created, EVENT_QUEUE_FULL, Event, EventDetails, EventHandler, EventKind, Expiration,
+    FeedPage, FeedPosition, FormerVersion, LockEdit, Notifications, ReadKind, Release, ReportExpirations,
+    Requester, Undelivered,
 };
 pub use listing::{ListEntry, ListPage, ListRequest, ListedVersion, LostKeys, ObjectSummary, rolled_up};
 pub use lock::{

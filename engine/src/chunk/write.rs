@@ -8,7 +8,8 @@
 //! - A part is reported as written only if at least K+1 chunks are flushed, so that every acknowledged object
 //!   has redundancy, unless the code is 1+0. Chunks that were not written are marked as missing.
 //! - If failures during the write leave at least K chunks but fewer than the write quorum, the part is copied
-//!   to the remaining disks before it is reported as written.
+//!   to the remaining disks before it is reported as written. A node that stops waits for the writes that
+//!   would have fewer than K chunks without it ([`crate::core::open_uploads`]).
 //! - Once enough chunks are written, the write waits only briefly for the rest. A disk or node that hangs
 //!   therefore costs a chunk, but does not fail the write.
 //! - For each disk that is out of service, the part has one data chunk less, so that it keeps its M parity
@@ -34,6 +35,7 @@ use crate::body::preceded::Preceded;
 use crate::core::Core;
 use crate::core::background::priority::{Class, Pacer};
 use crate::core::budgets::budget::Reservation;
+use crate::core::open_uploads::OpenUpload;
 use crate::digest::BodyDigest;
 use crate::digest::lanes::{BodyHash, LaneHash};
 use crate::map::{DiskIndex, NewPlacement};
@@ -128,13 +130,20 @@ pub(crate) async fn write_part_with(
     // Check for a single disk again, because the part may have been placed on a disk that was just added.
     writer.is_lazy = shares_flush && core.map.has_single_disk();
     match writer.run(place, length, body, digest, upload).await {
-        Ok(size) if writer.is_safe() => Ok(writer.into_part(size)),
+        Ok(size) if writer.is_safe() && !writer.is_exposed_to_next_restart() => Ok(writer.into_part(size)),
         Ok(size) => {
-            let lost = writer.lost();
+            let is_safe = writer.is_safe();
+            let mut lost = writer.lost();
+            // The copy reads the chunks that are left, so their nodes are needed until it has ended.
+            let open = writer.open.take();
+            let returned = open.as_ref().map(OpenUpload::returned_disks).unwrap_or_default();
+            lost.retain(|disk| !returned.contains(disk));
             let degraded = writer.into_part(size);
             count(&core.counters.parts_copied, 1);
-            let pacer = Pacer::begin(core, Class::Clients);
-            let copied = copy_part(core, &degraded, [owner; 2], &lost, Wanted::Enough, &pacer).await;
+            let copied = Box::pin(copy_degraded(core, &degraded, owner, lost)).await;
+            if copied.is_err() && is_safe {
+                return Ok(degraded);
+            }
             // Drop the degraded part in the background, because some of its disks may hang.
             let core = core.clone();
             core.env.clone().spawn(async move {
@@ -149,13 +158,44 @@ pub(crate) async fn write_part_with(
     }
 }
 
+/// Copies a part that has lost too many chunks while it was written. The copy avoids the disks in
+/// `lost`. The client's body is gone by now, so a copy that loses disks too is repeated without them.
+async fn copy_degraded(
+    core: &Rc<Core>,
+    part: &Part,
+    owner: &ChunkOwner,
+    mut lost: Vec<DiskIndex>,
+) -> Result<Part, ObjectError> {
+    let pacer = Pacer::begin(core, Class::Clients);
+    let mut failed = Vec::new();
+    match copy_noting(core, part, [owner; 2], (&lost, &mut failed), Wanted::Enough, &pacer).await {
+        Err(ObjectError::Unavailable(_)) if !failed.is_empty() => {
+            lost.extend(failed);
+            copy_part(core, part, [owner; 2], &lost, Wanted::Enough, &pacer).await
+        }
+        copied => copied,
+    }
+}
+
 /// Copies a part that belongs to `former` into a new part for `owner`. The copy gets a new id and the current
 /// erasure code of the owner's partition, and avoids the disks in `lost`.
 pub(crate) async fn copy_part(
     core: &Rc<Core>,
     part: &Part,
-    [former, owner]: [&ChunkOwner; 2],
+    owners: [&ChunkOwner; 2],
     lost: &[DiskIndex],
+    wanted: Wanted,
+    pacer: &Pacer<'_>,
+) -> Result<Part, ObjectError> {
+    copy_noting(core, part, owners, (lost, &mut Vec::new()), wanted, pacer).await
+}
+
+/// Like [`copy_part`]. If the copy fails, `failed` gets the disks that did not take their chunks.
+async fn copy_noting(
+    core: &Rc<Core>,
+    part: &Part,
+    [former, owner]: [&ChunkOwner; 2],
+    (lost, failed): (&[DiskIndex], &mut Vec<DiskIndex>),
     wanted: Wanted,
     pacer: &Pacer<'_>,
 ) -> Result<Part, ObjectError> {
@@ -173,6 +213,7 @@ pub(crate) async fn copy_part(
             Ok(Part { object, placement: writer.into_part(size).placement, ..part.clone() })
         }
         ended => {
+            *failed = writer.lost();
             writer.drop_chunks().await;
             Err(match ended {
                 // Unwrap the error, because the source is a stored part rather than a client's body.
@@ -258,6 +299,8 @@ struct PartWriter<'a> {
     md5: Option<BodyHash<Md5>>,
     /// The running SHA-256, if the body has delegated that computation to this writer.
     sha256: Option<BodyHash<Sha256>>,
+    /// Set in a cluster, unless the part replaces a stored part.
+    open: Option<OpenUpload<'a>>,
 }
 
 impl<'a> PartWriter<'a> {
@@ -326,6 +369,10 @@ impl<'a> PartWriter<'a> {
             _ => StripeLayout::for_data_chunks(coding.k()),
         };
         let disks = places.iter().map(|place| Some(target.disks[usize::from(*place)]));
+        let open = match wanted {
+            Wanted::Enough => core.open_upload(codec.k(), disks.clone().flatten()),
+            Wanted::All => None,
+        };
         let disks = disks.chain(absent.iter().map(|_| None)).map(Cell::new).collect();
         let present = places.len();
         places.extend(absent);
@@ -355,6 +402,7 @@ impl<'a> PartWriter<'a> {
             full: Cell::new(false),
             md5: None,
             sha256: None,
+            open,
         })
     }
 
@@ -710,7 +758,9 @@ impl<'a> PartWriter<'a> {
                 tracing::debug!(chunk, %refusal, object = %self.object, "writing a chunk failed");
                 let is_full = refusal == Refusal::NoSpace;
                 self.full.set(self.full.get() || is_full);
-                self.disks[chunk].set(None);
+                if let (Some(open), Some(disk)) = (&self.open, self.disks[chunk].take()) {
+                    open.note_failed(disk);
+                }
                 if is_full {
                     let disk = self.target.disks[usize::from(self.places[chunk])];
                     self.core.partitions.repairs.note_full_for_writes(disk, self.core.env.now());
@@ -740,6 +790,12 @@ impl<'a> PartWriter<'a> {
     /// Whether the part may be acknowledged.
     fn is_safe(&self) -> bool {
         self.written() >= self.quorum
+    }
+
+    /// See [`OpenUpload::is_exposed_to_next_restart`].
+    fn is_exposed_to_next_restart(&self) -> bool {
+        self.written() < self.present
+            && self.open.as_ref().is_some_and(OpenUpload::is_exposed_to_next_restart)
     }
 
     /// Returns the disks on which writing a chunk failed. Disks that were absent from the start are not

@@ -21,6 +21,7 @@ pub(crate) mod invariants;
 pub(crate) mod keys;
 pub(crate) mod led_partitions;
 pub(crate) mod messaging;
+pub(crate) mod open_uploads;
 pub(crate) mod raft;
 pub(crate) mod read_events;
 pub(crate) mod reads;
@@ -142,6 +143,8 @@ pub(crate) struct Core {
     pub(crate) reads_in_flight: reads::reads_in_flight::ReadsInFlight,
     /// The versions that are being read.
     pub(crate) open_reads: OpenReads,
+    /// The uploads in progress, for which a node waits before it stops.
+    pub(crate) open_uploads: open_uploads::OpenUploads,
     /// The bad chunks that were recently reported to their partitions, as a bit mask per part. Keeps readers
     /// from repeating a report.
     reported_chunks: RefCell<BTreeMap<ObjectId, u32>>,
@@ -253,6 +256,7 @@ impl Core {
             caches: parts.caches,
             reads_in_flight: reads::reads_in_flight::ReadsInFlight::default(),
             open_reads: OpenReads::default(),
+            open_uploads: Default::default(),
             reported_chunks: RefCell::default(),
             last_upload_ms: Cell::new(0),
             current: CurrentRequest::default(),

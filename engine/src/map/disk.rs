@@ -80,6 +80,8 @@ pub struct MappedDisk {
     /// How often this process has opened the disk. Work that refers to one opening records this number, to
     /// detect that the disk was reopened meanwhile.
     pub(crate) openings: AtomicU64,
+    /// See [`MappedDisk::interruptions`].
+    pub(super) interruptions: AtomicU64,
     /// How often any core has encountered damaged rows on the disk since the disk's own core last collected
     /// this count.
     pub(crate) row_errors: AtomicU64,
@@ -147,6 +149,19 @@ impl MappedDisk {
         if let Ok(mut held) = self.reason.lock() {
             reason.clone_into(&mut held);
         }
+        if !state.is_in_service() {
+            self.note_interruption();
+        }
         self.state.store(state as u8, Ordering::Release);
+    }
+
+    /// Returns a number that grows whenever the disk may have lost its unfinished chunks: the disk was out of
+    /// service, or its node was unreachable or has restarted.
+    pub(crate) fn interruptions(&self) -> u64 {
+        self.interruptions.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn note_interruption(&self) {
+        self.interruptions.fetch_add(1, Ordering::AcqRel);
     }
 }

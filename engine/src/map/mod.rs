@@ -280,6 +280,7 @@ impl NodeMap {
                 is_lost: AtomicBool::new(disk.is_lost),
                 is_nearly_full: AtomicBool::new(false),
                 openings: AtomicU64::new(0),
+                interruptions: AtomicU64::new(0),
                 row_errors: AtomicU64::new(0),
                 loss_accepted_in: AtomicU64::new(0),
             });

@@ -85,7 +85,13 @@ impl ProcessGate {
     async fn probe(self, node: NodeIndex) {
         let began = self.env.now();
         let answer = self.find_process(node).await;
-        self.map.node(node).processes().end_probe(answer, began, self.env.now());
+        let mut processes = self.map.node(node).processes();
+        let former = processes.accepted();
+        processes.end_probe(answer, began, self.env.now());
+        if former.is_some() && former != processes.accepted() {
+            // A restart can be so quick that no heartbeat fails.
+            self.map.disks_of(node).for_each(|(_, disk)| disk.note_interruption());
+        }
     }
 
     async fn find_process(&self, node: NodeIndex) -> Option<Answer> {

@@ -18,7 +18,10 @@ pub(super) fn core_for(core: &Core, request: &Request) -> Option<usize> {
         | Request::ListReplica { disk, .. }
         | Request::DigestRows { disk, .. }
         | Request::RefoundRoot { disk, .. } => core_of_disk(core, *disk),
-        Request::RootChanged(_) | Request::GetTrace(_) | Request::ProfileCpu { .. } => Some(0),
+        Request::RootChanged(_)
+        | Request::GetTrace(_)
+        | Request::ProfileCpu { .. }
+        | Request::UploadsNeedNode { .. } => Some(0),
         // Any core serves requests for chunks, and `to_replicas` finds the cores for groups.
         _ => None,
     }

@@ -169,7 +169,11 @@ async fn send_heartbeat(core: &Rc<Core>, node: NodeIndex) {
         Err(RequestError::Declined) => mapped.set_answered(),
         other => {
             let limit = match other {
-                Err(RequestError::Unreachable) => times::UNREACHABLE_AFTER,
+                Err(RequestError::Unreachable) => {
+                    // The node may be restarting, and may be back before it counts as unreachable.
+                    core.map.disks_of(node).for_each(|(_, disk)| disk.note_interruption());
+                    times::UNREACHABLE_AFTER
+                }
                 _ => times::SILENT_AFTER,
             };
             if mapped.silent_for(now) >= limit {

@@ -395,6 +395,12 @@ fn start_maintenance(core: &Rc<Core>, options: &NodeOptions, hanging: HangingDis
 }
 
 impl Store {
+    /// Waits for the uploads through other nodes and gateways that would fail without this node, for at most
+    /// `limit`. Every core calls this before [`Store::retire`], and core 0 waits on behalf of the node.
+    pub async fn wait_for_uploads(&self, limit: Duration) {
+        self.core.wait_for_uploads(limit).await;
+    }
+
     /// Prepares the core for a graceful stop by handing over its leaderships. Core 0 also waits until all
     /// other cores have done so, and until the requests of other nodes have finished on all cores. Each wait
     /// has a timeout.

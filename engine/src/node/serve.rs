@@ -113,6 +113,10 @@ pub(crate) async fn serve(core: &Rc<Core>, request: Request) -> Answer {
             drain(core, draining);
             Ok(())
         },
+        UploadsNeedNode { sender, uploads, oldest_age } => {
+            core.note_needed_by(sender, uploads, oldest_age);
+            Ok(())
+        },
         AdmitEmptyDisks => Ok(Box::pin(admission::admit(core)).await.map(|()| true)?),
         Announce { name, location, process, is_accepted } => {
             Ok(addresses::learn(core, &name, &location, process, is_accepted))

@@ -176,6 +176,10 @@ counters! {
         bytes_to_recode,
         /// Bytes of parts rewritten per second with another erasure code, averaged over half a minute.
         recode_bytes_per_second,
+        /// Partitions whose objects have the new erasure code, and that wait for uploads that may have begun with the former code.
+        recodes_awaiting_uploads,
+        /// Partitions whose objects have the new erasure code, and that keep the former chunks for downloads that may still read them.
+        recodes_awaiting_readers,
         /// Objects that lifecycle rules have to check now, because they may have expired.
         objects_due,
         /// Objects, versions and uploads removed per second by lifecycle rules, averaged over the last minute.

@@ -81,6 +81,8 @@ pub struct NodeReport {
     pub leads: Option<u64>,
     /// Whether the node is drained.
     pub is_draining: bool,
+    /// The number of uploads through other nodes and gateways that would fail without the node.
+    pub needed_by_uploads: u64,
     /// Whether the node is slow or far from the other nodes, and therefore avoids leading Raft groups.
     pub is_node_slow: bool,
     /// How far the node's wall clock is ahead of the clocks of most nodes, in milliseconds. Negative if the
@@ -451,6 +453,7 @@ impl NodeReport {
             links,
             leads,
             is_draining,
+            needed_by_uploads,
             is_node_slow,
             clock_error_ms,
             cpu_us,
@@ -481,6 +484,7 @@ impl NodeReport {
         }
         self.leads = self.leads.into_iter().chain(leads).reduce(|sum, led| sum + led);
         self.is_draining |= is_draining;
+        self.needed_by_uploads += needed_by_uploads;
         self.is_node_slow |= is_node_slow;
         if clock_error_ms != 0 {
             self.clock_error_ms = clock_error_ms;

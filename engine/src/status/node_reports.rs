@@ -7,6 +7,7 @@
 
 use crate::api::ObjectError;
 use crate::core::Core;
+use crate::core::led_partitions::repair_queue::UNREADABLE_REPORTED_MAX;
 use crate::map::{CoreId, DiskIndex, NodeIndex, NodeState};
 use crate::net::message::{Refusal, request};
 use crate::net::process_gate::refused_clones;
@@ -59,6 +60,7 @@ impl Core {
         report.leads = Some(statuses.iter().filter(|status| status.role == Role::Leader).count() as u64);
         report.cpu_us = Some(u64::try_from(self.env.cpu_time().as_micros()).unwrap_or(u64::MAX));
         report.is_draining = map.own_node().is_draining();
+        report.needed_by_uploads = self.uploads_that_need_node(now);
         report.is_node_slow = map.own_node().is_node_slow();
         report.clock_error_ms = map.own_node().clock_error_ms();
         report.master_keys =
@@ -77,7 +79,10 @@ impl Core {
             }
         }
         let root = self.root.state.load();
-        let unreadable = self.partitions.repairs.unreadable(&self.led_groups());
+        let led = self.led_groups();
+        let mut unreadable = self.partitions.repairs.unreadable(&led);
+        unreadable.extend(self.partitions.repairs.unavailable().objects(&led, |disk| map.is_readable(disk)));
+        unreadable.truncate(UNREADABLE_REPORTED_MAX);
         for (bucket, what) in unreadable.into_iter().chain(damaged_records(self)) {
             report.unreadable.push(format!("{}/{what}", self.bucket_name(bucket)));
         }

@@ -101,6 +101,15 @@ pub enum DrainState {
     /// The node leads no Raft groups, but writes would stall without it because the replicas on other disks
     /// are far behind, for example after a restart.
     CatchingUp,
+    /// The node leads no Raft groups, but uploads through other nodes or gateways would fail without it,
+    /// because they have lost chunks already, for example in the restart of another node.
+    Uploading {
+        /// The number of these uploads.
+        uploads: u64,
+        /// How long a drain should wait for the uploads: `shutdown_seconds_max` of the node that answers.
+        /// `null` if not known.
+        wait_seconds: Option<u64>,
+    },
     /// The node may be stopped.
     Drained,
 }

@@ -34,6 +34,14 @@ pub struct RepairInfo {
     pub bytes_recoded: u64,
     /// Bytes re-encoded with another erasure code per second, averaged over the last 30 seconds.
     pub recoded_bytes_per_second: u64,
+    /// The number of partitions whose objects have the new erasure code, and that wait for uploads that may
+    /// have begun with the former code.
+    #[serde(default, skip_serializing_if = "crate::is_zero")]
+    pub recodes_awaiting_uploads: u64,
+    /// The number of partitions whose objects have the new erasure code, and that keep the former chunks for
+    /// downloads that may still read them.
+    #[serde(default, skip_serializing_if = "crate::is_zero")]
+    pub recodes_awaiting_readers: u64,
     /// The number of Raft log entries by which disks lag behind their leaders. The small normal lag of
     /// healthy disks is not counted.
     pub entries_behind: u64,

@@ -158,7 +158,7 @@ impl ServerInfo {
             capacities: classes.into_iter().map(of_class).collect(),
             repairs: self.repair_status(),
             moves: self.move_status(),
-            recoding: (!self.recoded.is_empty()).then(|| self.copy_status(&self.recoding_waits_for)),
+            recoding: (!self.recoded.is_empty()).then(|| self.recoding_status()),
             splits: (self.partitions.splits_left > 0).then(|| self.split_status()),
             new_disks: (self.waiting_disks > 0).then(|| self.new_disk_status()),
             scrub: self.scrub_summary(),
@@ -228,6 +228,17 @@ impl ServerInfo {
                 WorkStatus::waiting(format!("no space on {}", first_of(&self.moves_lack_space_on)))
             }
             _ => status,
+        }
+    }
+
+    fn recoding_status(&self) -> WorkStatus {
+        let status = self.copy_status(&self.recoding_waits_for);
+        let repairs = self.repairs.unwrap_or_default();
+        let left: u64 = self.recoded.iter().map(|set| set.partitions).sum();
+        match (repairs.recodes_awaiting_uploads, repairs.recodes_awaiting_readers) {
+            (uploads, readers) if status.state != WorkState::Running || uploads + readers < left => status,
+            (0, _) => WorkStatus::waiting("waits for downloads that may still read the old chunks"),
+            _ => WorkStatus::waiting("waits for uploads that may have begun with the old code"),
         }
     }
 

@@ -262,3 +262,8 @@ pub use workers::{WORKERS_PATH, Worker, WorkerError, WorkerState, Workers};
 /// replication, or take a snapshot. With the value `true`, the request fails with status 409 if the name is
 /// taken, and changes nothing.
 pub const IF_ABSENT_PARAMETER: &str = "ifAbsent";
+
+/// Lets a count be left out of the JSON while it is 0.
+fn is_zero(count: &u64) -> bool {
+    *count == 0
+}

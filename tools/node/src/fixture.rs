@@ -78,6 +78,7 @@ pub fn info(conditions: [DiskCondition; 4]) -> ServerInfo {
         slow: false,
         clock_error_seconds: Some(0),
         leads: Some(6),
+        needed_by_uploads: 0,
         cores: Some(4),
         newest_level: Some(2),
         version: Some("0.1.0".to_owned()),

@@ -10,7 +10,7 @@ import pytest
 import damage
 from bucketsd import free_port, run, wait_until
 from deployment import Node, three_nodes, wait_for_concern, wait_healthy
-from server_command import Server, give_urls
+from server_command import NODE_PORT_OFFSET, Server, give_urls
 
 pytestmark = [pytest.mark.long, pytest.mark.seconds(600)]
 SOME_ANNOUNCEMENTS_SECONDS = 12
@@ -120,6 +120,34 @@ def test_an_empty_node_does_not_replace_one_whose_url_has_slipped():
         second.spawn()
         wait_healthy(nodes)
         assert Server.has_encrypted(second)
+
+
+def test_nodes_restart_with_their_first_urls_after_one_was_added_and_another_removed():
+    def name(node):
+        return f"{node.host}:{node.port + NODE_PORT_OFFSET}"
+
+    with three_nodes("server") as nodes, Server() as added:
+        first, removed, third = nodes
+        first.store_encrypted()
+        added.folders = [*first.folders, *(f"{added.endpoint}{disk}" for disk in added.disks[:2])]
+        for disk in added.disks[:2]:
+            disk.mkdir()
+        file = first.disks[0] / ".buckets.sys/cluster.toml"
+        added.beside("node", "add", "--disks", added.directory / "disk{1...2}", "--cluster", file, "--node", name(added), "--endpoint", first.endpoint)
+        added.start(120)
+        wait_until(first.has_shares, 300, first.info)
+        run("bucketsctl", "node", "remove", name(removed), "--wait", check=True, timeout=300, environment=first.environment())
+        wait_until(lambda: "this node was removed from the deployment" in removed.log(), tell=removed.log_tail)
+        assert removed.terminate() == 0
+
+        left = [first, third, added]
+        for node in left:
+            node.kill()
+        for node in left:
+            node.spawn()
+        wait_healthy(left)
+        assert all(node.has_encrypted() and "has moved" not in node.log() for node in left)
+        assert f"node {name(removed)} was removed from the deployment" in removed.refusal()
 
 
 def test_a_new_node_does_not_get_the_first_address_of_a_moved_node(tmp_path):

@@ -8,6 +8,7 @@ import re
 import pytest
 from botocore.exceptions import ClientError
 
+import damage
 from bodies import KIB, MIB, body
 from bucketsd import run, wait_until
 from server_command import Server
@@ -233,3 +234,29 @@ def test_a_locked_damaged_version_holds_up_no_code_and_gets_parity_when_its_sect
         wait_until(lambda: node.metric("buckets_bytes_recoded_total") >= len(LARGE), tell=node.log_tail)
         wait_until(lambda: control(node, "info").returncode == 0, tell=lambda: control(node, "info"))
         assert failing_slices(node) == set()
+
+
+@pytest.mark.long
+def test_an_object_that_damage_and_a_missing_disk_make_unreadable_is_at_risk():
+    with Server("disk{1...6}", MINIO_STORAGE_CLASS_STANDARD="EC:2") as node:
+        s3 = node.start().client()
+        s3.create_bucket(Bucket=BUCKET)
+        s3.put_object(Bucket=BUCKET, Key="large", Body=LARGE)
+        assert node.terminate() == 0
+        missing, *damaged = (node.directory / f"disk{number}" for number in (1, 2, 3))
+        damage.take_away(missing)
+        for disk in damaged:
+            assert damage.flip(disk, 0, share=1, only=lambda path: "space" in path.parts)
+        node.start()
+        with pytest.raises(ClientError):
+            s3.get_object(Bucket=BUCKET, Key="large")
+        wait_until(lambda: node.info()["unreadable"], tell=node.info)
+        said = control(node, "info")
+        assert said.returncode == 4 and said.stdout.startswith("at risk: "), said
+        assert f"{BUCKET}/large, version null: " in said.stdout and f"too few without {missing}" in said.stdout, said
+        assert "disk replace" not in said.stdout
+
+        assert node.terminate() == 0
+        damage.bring_back(missing)
+        assert node.start().client().get_object(Bucket=BUCKET, Key="large")["Body"].read() == LARGE
+        assert not node.info()["unreadable"]

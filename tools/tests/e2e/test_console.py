@@ -497,6 +497,15 @@ def test_data_that_is_flushed_in_the_background_is_not_called_safe(page, server)
     expect(page.get_by_text("not durable", exact=True)).to_be_visible()
 
 
+def test_the_overview_names_the_objects_that_cannot_be_read(page, server):
+    info = server.info() | {"verdict": "at-risk", "unreadable": ["photos/cat.jpg, version null: too many chunks are damaged"]}
+    info["judgement"]["standing"] = "at-risk"
+    page.route("**/admin/v1/info*", lambda route: route.fulfill(json=info))
+    sign_in(page, server.access_key, server.secret_key)
+    expect(page.get_by_role("region", name="State").get_by_role("status")).to_contain_text("Your data is at risk")
+    expect(page.get_by_text("photos/cat.jpg, version null")).to_be_visible()
+
+
 def test_the_first_sentence_says_what_is_urgent(page, server):
     note = {"detail": "look at it", "command": None, "node": None, "disk": None, "isJob": False}
     concerns = [note | {"severity": "critical", "title": "3 disks are full"}]

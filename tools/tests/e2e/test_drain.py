@@ -1,16 +1,21 @@
 """A drained node can be stopped without failed requests. Draining is refused if the deployment needs the node."""
 
 import concurrent.futures
+import contextlib
+import http.client
 import json
 import socket
 import threading
 import time
+import urllib.parse
 
 import pytest
 
+from bodies import MIB, body
 from bucketsd import Bucketsd, wait_until
 from clients import Clients
-from deployment import Deployment
+from deployment import Deployment, three_nodes, wait_healthy
+from server_command import NODE_PORT_OFFSET
 
 
 def control(asked, *arguments, code=0):
@@ -58,6 +63,53 @@ def test_a_node_is_drained_stopped_and_started_and_no_request_fails():
             deployment.wait_whole()
         clients.check()
         assert not clients.failed["get"] and not clients.failed["put"], clients.failed
+
+
+@pytest.mark.long
+@pytest.mark.seconds(400)
+def test_a_drain_and_a_stop_wait_for_an_upload_that_has_lost_chunks():
+    content = body(8 * MIB, "long")
+    with three_nodes("server") as nodes:
+        first, second, third = nodes
+        s3 = first.client()
+        s3.create_bucket(Bucket="uploads")
+        url = urllib.parse.urlsplit(s3.generate_presigned_url("put_object", {"Bucket": "uploads", "Key": "long"}))
+        may_end = threading.Event()
+
+        def pieces():
+            sent = 4 * MIB
+            yield content[:sent]
+            while not may_end.wait(0.5):
+                yield content[sent : sent + 8192]
+                sent += 8192
+            yield content[sent:]
+
+        def upload():
+            with contextlib.closing(http.client.HTTPConnection(url.netloc, timeout=60)) as connection:
+                connection.request("PUT", f"{url.path}?{url.query}", pieces(), {"Content-Length": str(len(content))})
+                return connection.getresponse().status
+
+        def drain(node, *arguments, code):
+            return control(first, "node", "drain", f"{node.host}:{node.port + NODE_PORT_OFFSET}", *arguments, code=code).stdout
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            status = pool.submit(upload)
+            try:
+                time.sleep(2)
+                drain(second, code=0)
+                assert second.terminate() == 0
+                second.spawn()
+                wait_healthy(nodes)
+                assert "DO NOT STOP IT YET: 1 upload through other nodes" in drain(third, "--timeout", "10", code=3)
+                assert "do not stop it yet, 1 upload" in first.control("info").stdout
+                stopped = pool.submit(third.terminate, 120)
+                wait_until(lambda: "waiting for uploads through other nodes" in third.log(), tell=third.log_tail)
+                time.sleep(2)
+                assert not stopped.done()
+            finally:
+                may_end.set()
+            assert (status.result(), stopped.result()) == (200, 0)
+        assert s3.get_object(Bucket="uploads", Key="long")["Body"].read() == content
 
 
 @pytest.mark.seconds(200)

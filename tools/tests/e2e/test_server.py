@@ -1,5 +1,6 @@
 """`bucketsd server` on one machine: MinIO's command line and variables, and what the first start may format."""
 
+import concurrent.futures
 import json
 import os
 import shutil
@@ -11,7 +12,7 @@ import tomllib
 import pytest
 from botocore.exceptions import ClientError
 
-from bucketsd import free_port, wait_until
+from bucketsd import free_port, run, wait_until
 from certificates import Authority
 from server_command import Server
 from wire import Wire
@@ -174,13 +175,30 @@ def test_certificates_make_both_addresses_https():
 
 
 @pytest.mark.long
+@pytest.mark.seconds(400)
 def test_one_folder_grows_to_four_and_may_then_be_lost():
     with Server("disk1") as node:
         node.start().store_encrypted()
         for disk in node.disks[1:]:
             disk.mkdir()
         node.beside("disk", "add", *node.disks[1:], "--disks", node.disks[0], "--wait")
-        node.beside("set", "recode", "2+2", "--wait")
+        large = os.urandom(64 << 20)
+        node.client().put_object(Bucket="kept", Key="large", Body=large)
+        download, received = node.client().get_object(Bucket="kept", Key="large")["Body"], bytearray()
+
+        def waits_for_the_download():
+            received.extend(download.read(16384))
+            return "the change of the code waits for downloads" in node.beside("info", check=False)
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            recode = ["set", "recode", "2+2", "--wait"]
+            recoded = pool.submit(run, "bucketsctl", *recode, check=True, timeout=240, environment=node.environment())
+            wait_until(waits_for_the_download, 180, node.info)
+            # The command prints a reason only if the reason lasts.
+            time.sleep(7)
+            assert received + download.read() == large
+        for reason in ["uploads that may have begun with the old code", "downloads that may still read the old chunks"]:
+            assert f"the change of the code: waits for {reason}\n" in recoded.result().stderr
         wait_until((node.disks[3] / ".buckets.sys/master.keys").exists)
         assert node.terminate() == 0
         # The first command still works.

@@ -68,6 +68,16 @@ def test_a_wrong_password_a_new_password_and_a_wiped_node(nodes):
     wait_for_log(first.spawn(), "bucketsctl node admit")
     assert not os.listdir(first.disks[0]) and second.has_encrypted()
 
+    # The URLs of a deployment that has grown need not suit its parity.
+    first.kill()
+    first.log_path.unlink()
+    first.variables = {"MINIO_STORAGE_CLASS_STANDARD": "EC:2"}
+    wait_for_log(first.spawn(), "bucketsctl node admit")
+    for node in nodes:
+        node.kill()
+    refusal = first.refusal()
+    assert "EC:2 is not possible in sets of 3 disks" in refusal and "has lost its disks" in refusal
+
 
 @pytest.mark.long
 def test_a_node_that_is_killed_during_the_first_start_joins(nodes):

@@ -7,6 +7,7 @@ pub(crate) mod latches;
 pub(crate) mod lock_clocks;
 pub(crate) mod recent_rate;
 pub(crate) mod repair_queue;
+pub(crate) mod unavailable_parts;
 pub(crate) mod unpacked_bodies;
 pub(crate) mod write_barriers;
 
@@ -141,12 +142,23 @@ pub(crate) struct Progress {
     /// For each partition whose erasure code has changed: the number of bytes that have not been examined
     /// yet.
     pub(crate) recoding: RefCell<BTreeMap<GroupId, u64>>,
+    /// The partitions in which a change of the erasure code only waits for clients.
+    pub(crate) recode_waits: RefCell<BTreeMap<GroupId, RecodeWait>>,
     /// The recent growth rate of the counter `bytes_recoded`.
     pub(crate) recode_rate: RecentRate,
     /// The number of objects that were due to be examined by lifecycle rules at the last count.
     pub(crate) objects_due: Cell<u64>,
     /// The recent rate at which lifecycle rules have removed objects, versions and uploads.
     pub(crate) expiration_rate: RecentRate,
+}
+
+/// What a partition waits for after its parts were rewritten with a new erasure code.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RecodeWait {
+    /// Uploads may have begun with the former code.
+    Uploads,
+    /// Downloads may still read the former chunks.
+    Readers,
 }
 
 impl LedPartitions {
@@ -182,6 +194,10 @@ impl LedPartitions {
         counters.repair_bytes_per_second = self.progress.repair_rate.per_second();
         counters.recode_bytes_per_second = self.progress.recode_rate.per_second();
         counters.bytes_to_recode = self.progress.recoding.borrow().values().sum();
+        let waits = self.progress.recode_waits.borrow();
+        let waiting_for = |wait| waits.values().filter(|other| **other == wait).count() as u64;
+        counters.recodes_awaiting_uploads = waiting_for(RecodeWait::Uploads);
+        counters.recodes_awaiting_readers = waiting_for(RecodeWait::Readers);
         counters.objects_due = self.progress.objects_due.get();
         counters.expirations_per_second = self.progress.expiration_rate.per_second();
     }

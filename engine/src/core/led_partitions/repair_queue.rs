@@ -7,6 +7,7 @@
 
 mod order;
 
+use super::unavailable_parts::UnavailableParts;
 use crate::map::DiskIndex;
 use crate::records::manifest::RepairWork;
 use crate::times;
@@ -14,7 +15,7 @@ use buckets_disk::ChunkId;
 use buckets_env::{Instant, Notify, NotifyAll};
 use buckets_ring::id::{BucketId, GroupId, ObjectId};
 use order::Order;
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
@@ -81,6 +82,8 @@ struct Queue {
     progress: i64,
     /// Some of the parts with too few chunks left.
     unreadable: BTreeMap<BadPart, UnreadablePart>,
+    /// Findings about the parts that cannot be judged for good, because their repair waits for a disk.
+    unavailable: UnavailableParts,
     /// The parts for which [`RepairQueue::retry_unreadable`] was called during their attempt.
     changed_meanwhile: BTreeSet<BadPart>,
     /// For each disk: when it last refused a chunk because it was full.
@@ -247,7 +250,12 @@ impl RepairQueue {
         of_groups.flat_map(|(_, part)| part.objects.iter().cloned()).take(UNREADABLE_REPORTED_MAX).collect()
     }
 
+    pub(crate) fn unavailable(&self) -> RefMut<'_, UnavailableParts> {
+        RefMut::map(self.queue.borrow_mut(), |queue| &mut queue.unavailable)
+    }
+
     pub(crate) fn note_unreadable(&self, part: BadPart, found: UnreadablePart) {
+        self.unavailable().remove(part);
         let unreadable = &mut self.queue.borrow_mut().unreadable;
         if unreadable.len() < UNREADABLE_PARTS_MAX || unreadable.contains_key(&part) {
             unreadable.insert(part, found);
@@ -283,6 +291,7 @@ impl RepairQueue {
     pub(crate) fn note_readable(&self, part: BadPart) {
         let queue = &mut *self.queue.borrow_mut();
         queue.unreadable.remove(&part);
+        queue.unavailable.remove(part);
         queue.update(part, |queued| queued.unreadable_attempts = 0);
     }
 
@@ -438,6 +447,7 @@ impl Queue {
         if let Some(part) = replaced {
             self.remove(part);
             self.unreadable.remove(&part);
+            self.unavailable.remove(part);
         }
         replaced.is_some()
     }

@@ -247,6 +247,14 @@ requests! {
         /// With `true`, the node hands over all leaderships and accepts no new ones, so that it can be
         /// stopped. With `false`, the node may lead again.
         Drain(bool) -> (),
+        /// Tells a node how many uploads of the sending core would fail without it. Needs format level 13.
+        UploadsNeedNode {
+            /// A random id of the sending core.
+            sender: u64,
+            uploads: u32,
+            /// How long ago the oldest of the uploads began, rounded to microseconds.
+            oldest_age: Duration,
+        } -> (),
         /// Names the nodes that the sender cannot reach. The receiver responds with a
         /// [`crate::health::broken_links::LinkReport`] instead of a reply.
         CompareLinks { unreachable: Vec<NodeIndex> },

@@ -1,7 +1,7 @@
 //! The wire format of requests.
 
 use super::codec::{Codec, In, Out, Wire, get, put, wire};
-use super::values::Micros32;
+use super::values::{Micros, Micros32};
 use crate::net::message::{ClientRead, ReadFrom, RefoundStep, Request, ScrubChange};
 use crate::stats::activity::TraceQuery;
 use buckets_fields::BadField;
@@ -68,6 +68,7 @@ wire! { enum Request "request" {
     71 => ChangeSecret { step, revision, sealed },
     72 => ProveKey { proof },
     78 => ChunkKeepOpen { disk, chunk },
+    80 (sender, uploads, oldest_age: Micros) => UploadsNeedNode { sender, uploads, oldest_age },
 } }
 
 wire! { enum SecretStep "step in replacing the secret" {

@@ -532,6 +532,7 @@ pub(crate) fn requests() -> Vec<Request> {
         Request::ChunkAbort { disk, chunk },
         Request::NodeReport,
         Request::Drain(true),
+        Request::UploadsNeedNode { sender: 7, uploads: 3, oldest_age: Duration::from_micros(1700) },
         Request::GetTrace(TraceQuery::After { number: 7, filter: Bytes::new() }),
         Request::GetTrace(TraceQuery::After { number: 7, filter: Bytes::from_static(b"{}") }),
         Request::GetTrace(TraceQuery::Slow(Some(7))),
@@ -785,6 +786,7 @@ fn report() -> NodeReport {
         ]
         .into(),
         leads: Some(5),
+        needed_by_uploads: 2,
         is_draining: true,
         is_node_slow: true,
         cpu_us: Some(7),

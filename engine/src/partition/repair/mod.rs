@@ -26,6 +26,7 @@ pub(super) mod order;
 pub(super) mod paged_scan;
 pub(super) mod rebuild;
 pub(super) mod replicas;
+mod unavailable;
 pub(super) mod verify;
 mod without_disks;
 
@@ -37,6 +38,7 @@ use super::rewrite::check_may_rewrite;
 use super::rewrite::recode::write_parts;
 use super::scan::{read_page, read_repair};
 use super::version::KeyView;
+use crate::api::ObjectError;
 use crate::chunk::{is_intact, reconstruct};
 use crate::core::Core;
 use crate::core::background::backlog::Work;
@@ -56,6 +58,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use futures::{FutureExt, select_biased};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use unavailable::Wait;
 
 /// The maximum number of parts that one core repairs in parallel. The repair of a small part mostly waits for
 /// flushes, and many repairs can share one flush.
@@ -338,6 +341,9 @@ async fn repair(
         .filter_map(|chunk| Some((chunk, disk_of(core, part, chunk)?)))
         .collect();
     if chunks.is_empty() && wanted != 0 {
+        if record.is_damaged {
+            Box::pin(unavailable::examine(core, group, (found, part), &record, Wait::ForTarget)).await;
+        }
         return Ok(Outcome::Later);
     }
     // The chunks whose places have moved. The former disk may still have such a chunk, and so may the new
@@ -402,7 +408,11 @@ async fn repair(
         }
         Err(refusal) => {
             let damaged = damaged_parts::DamagedPart { core, group, found, part, owner: &record.owner };
-            let repaired = Box::pin(damaged.repair(&lacking, refusal)).await?;
+            let repaired = Box::pin(damaged.repair(&lacking, refusal)).await;
+            if record.is_damaged && matches!(repaired, Err(Refusal::Object(ObjectError::Unavailable(_)))) {
+                Box::pin(unavailable::examine(core, group, (found, part), &record, Wait::ForSources)).await;
+            }
+            let repaired = repaired?;
             // The part counts as lost only if there is no progress to record. Chunks that are already on
             // their disks must be recorded first, or their moves would never finish.
             if repaired.is_empty() && written.is_empty() {

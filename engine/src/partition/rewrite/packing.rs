@@ -29,7 +29,7 @@ mod damaged;
 mod old_bodies;
 mod shared;
 
-pub(in crate::partition) use damaged::empty_damaged_pack;
+pub(in crate::partition) use damaged::{empty_damaged_pack, unreadable_in_pack};
 pub(in crate::partition) use shared::{leave_pack, take_released};
 
 use super::{check_disks, commit_copies};

@@ -25,6 +25,7 @@ use crate::chunk::{Wanted, copy_part};
 use crate::core::Core;
 use crate::core::background::backlog::Work;
 use crate::core::background::priority::{Class, Pacer, pause_after_failure};
+use crate::core::led_partitions::RecodeWait;
 use crate::core::raft::groups::{Lead, advance_members};
 use crate::map::FormerCode;
 use crate::marks::{self, Mark};
@@ -72,6 +73,8 @@ struct Progress {
     failure: Option<Refusal>,
     /// Whether the last pass has left only parts that cannot be read.
     is_only_damage_left: bool,
+    /// What the phase waits for, once all parts are written.
+    wait: Option<RecodeWait>,
     /// When the last warning was logged that some objects cannot be rewritten.
     reported: Option<Instant>,
 }
@@ -91,6 +94,8 @@ pub(crate) fn recode_parts(core: &Rc<Core>) {
         let led: Vec<(GroupId, FormerCode)> = core.led_groups().into_iter().filter_map(code_of).collect();
         all.retain(|group, _| led.iter().any(|(led, _)| led == group));
         recoding.borrow_mut().retain(|group, _| led.iter().any(|(led, _)| led == group));
+        let waits = &core.partitions.progress.recode_waits;
+        waits.borrow_mut().retain(|group, _| all.contains_key(group));
         for (group, code) in &led {
             if !recoding.borrow().contains_key(group)
                 && let Ok(bytes) = stored_bytes(core, *group).await
@@ -104,6 +109,10 @@ pub(crate) fn recode_parts(core: &Rc<Core>) {
             }
             let advanced = advance(core, *group, *code, &mut all).await;
             core.attempted(work::RECODE, group, advanced);
+            match all.get(group).and_then(|progress| progress.wait) {
+                Some(wait) => waits.borrow_mut().insert(*group, wait),
+                None => waits.borrow_mut().remove(group),
+            };
             report_damage(core, *group, all.get(group).is_some_and(|progress| progress.is_only_damage_left));
         }
     });
@@ -150,6 +159,7 @@ async fn advance(
             is_written: false,
             failure: None,
             is_only_damage_left: false,
+            wait: None,
             reported: None,
         };
         all.insert(group, begun);
@@ -187,8 +197,11 @@ async fn advance(
     }
     let partition = group.as_partition().unwrap_or_default();
     let is_over = if is_ending {
-        advance_members(core, group) && !has_garbage(core, group, code).await?
+        let has_members = advance_members(core, group);
+        progress.wait = has_members.then_some(RecodeWait::Readers);
+        has_members && !has_garbage(core, group, code).await?
     } else {
+        progress.wait = Some(RecodeWait::Uploads);
         core.env.now().since(progress.known_since)
             >= core.options.disk_sizes.long_wait(times::FIRST_STRIPE_TIMEOUT)
             && moves::have_writers_ended(core, partition, progress.known_since).await

@@ -26,6 +26,7 @@ use buckets_ring::id::{DeploymentId, DiskUuid};
 use buckets_ring::topology::{MemberState, NewDisk, TopologyJson, TopologySet};
 use buckets_s3_core::server::{Metrics, Options, RootKey};
 use buckets_s3_services::Server;
+use futures::future::join_all;
 use std::cell::OnceCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -245,6 +246,18 @@ impl Deployment {
             });
         }
         self.nodes[number].process = Some(Process { crashes: machine.crashes(), map, stores });
+    }
+
+    /// Stops a running node as the daemon does on SIGTERM.
+    pub fn stop(&self, number: usize) {
+        let node = &self.nodes[number];
+        let stores = Vec::from_iter(node.process().unwrap().stores.iter().filter_map(OnceCell::get));
+        node.machine.run(0, async |_| {
+            join_all(stores.iter().map(|store| store.wait_for_uploads(Duration::from_secs(300)))).await;
+            join_all(stores.iter().map(|store| store.retire())).await;
+            join_all(stores.iter().map(|store| store.close())).await;
+        });
+        node.machine.kill();
     }
 
     /// Ends the faults of the nodes, of their disks and links, and of the remote stores.

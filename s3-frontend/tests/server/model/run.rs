@@ -15,7 +15,9 @@ use buckets_env::Instant;
 use buckets_env::sim::{SimNode, SimRng, Simulation};
 use futures::future::join_all;
 use serde_json::Value;
+use std::cell::Cell;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 
 /// How long a client waits for a response.
@@ -229,6 +231,37 @@ impl Run {
         self.client.run(0, |_| join_all(exchanges))
     }
 
+    /// Begins to send a request as root, and spreads its body over `time`. The returned cell is set at the end:
+    /// to the response, or to `None` if there is no response.
+    pub fn send_slowly(
+        &self,
+        site: usize,
+        node: usize,
+        request: &Request,
+        time: Duration,
+    ) -> Rc<Cell<Option<Option<Reply>>>> {
+        const PIECES: u32 = 20;
+        let address = SocketAddr::new(self.sites[site].nodes[node].machine.ip(), S3_PORT);
+        let (machine, request) = (self.client.clone(), request.clone());
+        let exchange = async move {
+            let env = machine.env(0);
+            let mut client =
+                Client::new(env.clone(), machine.connect(address).await.ok()?, ACCESS_KEY, SECRET_KEY);
+            let head = client.sign(&request).head;
+            client.stream.write_all(&head).await.ok()?;
+            for piece in request.body.chunks(request.body.len().div_ceil(PIECES as usize)) {
+                env.sleep(time / PIECES).await;
+                // A server that refuses the request need not read its body.
+                client.stream.write_all(piece).await.ok();
+            }
+            env.timeout(RESPONSE_TIMEOUT, client.try_reply(&request.method)).await.flatten()
+        };
+        let reply = Rc::new(Cell::new(None));
+        let ended = reply.clone();
+        self.client.env(0).spawn(async move { ended.set(Some(exchange.await)) });
+        reply
+    }
+
     /// Sends a read-only request once. Returns `None` if it gets no definite response.
     pub fn try_read(&mut self, site: usize, caller: Caller<'_>, request: &Request) -> Option<Reply> {
         self.send_together(site, caller, &[(Duration::ZERO, request.clone())]).remove(0)
@@ -333,7 +366,7 @@ pub fn code_of(reply: &Reply) -> String {
 }
 
 /// Returns whether a response states the definite outcome of its request.
-fn is_answer(reply: &Reply) -> bool {
+pub fn is_answer(reply: &Reply) -> bool {
     let is_late_error = reply.status == 200 && !code_of(reply).is_empty();
     let is_temporary = matches!(code_of(reply).as_str(), "OperationAborted" | "ConditionalRequestConflict");
     reply.status != 503 && !is_late_error && !is_temporary

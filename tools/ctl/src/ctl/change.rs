@@ -1,11 +1,13 @@
 //! The flags and the output that are shared by the commands that change the topology, such as `set`, `disk`
 //! and `node`.
 
-use super::progress::show_progress;
+use super::progress::{Reasons, show_progress};
 use super::table::Table;
 use super::watch::RepairProgress;
 use super::{CtlError, Output, describe, or_unknown, write_json};
-use buckets_admin_api::{Outcome, RecodedSet, ServerInfo, TopologyChange, TopologyMoves};
+use buckets_admin_api::{
+    Judgement, Outcome, RecodedSet, ServerInfo, TopologyChange, TopologyMoves, WorkState,
+};
 use buckets_client::{AdminClient, AdminClientError};
 use buckets_engine::report::work;
 use buckets_ring::MemberState;
@@ -279,6 +281,7 @@ pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Re
     let mut progress = RepairProgress::default();
     let mut has_seen_splits = false;
     let mut held_since = None;
+    let mut reasons = Reasons::default();
     let info = loop {
         let answer = client.info();
         has_seen_splits |= is_adding && answer.as_ref().is_ok_and(|info| describe::splits(info).is_some());
@@ -300,12 +303,13 @@ pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Re
                 let status = info.repair_status();
                 let repairs = info.repairs.map(|repairs| describe::repairs(&repairs, &status, rate.as_ref()));
                 let recoded = describe::recoded(&info.recoded, info.repairs.as_ref(), rate.as_ref());
-                let waits = info.moves_wait_for.first().map(|disk| format!(", waiting for {disk}"));
-                let waits = waits.unwrap_or_default();
-                let moves = format!("{} left to move{waits}", describe::pieces(info.moves));
+                let moves = format!("{} left to move", describe::pieces(info.moves));
                 let waiting = format!("new disks that wait for their share: {}", info.waiting_disks);
                 let moves = (info.moves > 0).then_some(moves);
-                let left = describe::splits(&info).into_iter().chain(recoded).chain(moves);
+                let reason = why_waiting(&info);
+                reasons.note(reason.as_deref());
+                // The reason comes first, because the line is cut off at the width of the terminal.
+                let left = reason.into_iter().chain(describe::splits(&info)).chain(recoded).chain(moves);
                 let left = left.chain((info.waiting_disks > 0).then_some(waiting));
                 left.chain([or_unknown(repairs)]).collect::<Vec<_>>().join("; ")
             }
@@ -317,6 +321,19 @@ pub(super) fn wait(client: &AdminClient, generation: u64, is_adding: bool) -> Re
     };
     show_progress("");
     Ok(info)
+}
+
+/// Returns why the current step of a change makes no progress, or `None` if the step is running.
+fn why_waiting(info: &ServerInfo) -> Option<String> {
+    let Judgement { recoding, moves, splits, new_disks, .. } = info.judge();
+    let steps = [
+        ("the change of the code", recoding),
+        ("moves", (info.moves > 0).then_some(moves)),
+        ("splits", splits),
+        ("new disks", new_disks),
+    ];
+    let (step, status) = steps.into_iter().find_map(|(step, status)| Some((step, status?)))?;
+    (status.state != WorkState::Running).then(|| format!("{step}: {}", status.text))
 }
 
 /// Returns the server's messages about damaged objects, if such objects are the only thing that keeps a

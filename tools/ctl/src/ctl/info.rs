@@ -188,6 +188,9 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
     for line in describe::recoded(&info.recoded, info.repairs.as_ref(), rate) {
         writeln!(out, "{line}")?;
     }
+    if let Some(status) = info.judge().recoding.filter(|status| status.state == WorkState::Waiting) {
+        writeln!(out, "the change of the code {}", status.text)?;
+    }
     // A backlog fades slowly, so it outlasts its work.
     let has_ended = |work: &str| work == "repair" && info.repair_status().state == WorkState::Done;
     for BacklogInfo { work, backlog_percent, share_percent } in &info.backlogs {
@@ -392,7 +395,7 @@ degraded: 1 of 4 disks not ok, 1 more disk can fail without data loss
 ! disk n2:9100/mnt/disk1 is full: uploads are refused if too few other disks have space; delete objects or add disks
 ! disk n1:9100/mnt/disk2 is missing: /mnt/disk2 failed
       sudo bucketsctl disk replace /mnt/disk2 --node n1:9100    # on n1:9100
-! disk n2:9100/mnt/disk1 is slow: reads and writes avoid disks that are much slower than the others; replace it if it stays slow
+! disk n2:9100/mnt/disk1 is slow: reads and writes avoid disks that are much slower than the others; replace a disk that stays slow
 - load balancers should not use this node: it is drained
 space: 384 MiB stored (768 MiB including parity); 1 GiB available for new objects (estimated: 1 disk did not report)
 ";

@@ -1,5 +1,6 @@
 //! Progress reports for long-running commands. On a terminal, a line on standard error shows the work done,
-//! the rate and, if known, the remaining time. Without a terminal, only the result is printed.
+//! the rate and, if known, the remaining time. Without a terminal, only the result and the reasons for long
+//! waits are printed.
 
 use buckets_tools_node::text::age::duration;
 use buckets_tools_node::text::escape;
@@ -8,6 +9,7 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
 
 /// Returns to the beginning of the terminal's line and clears it.
 const CLEAR_LINE: &str = "\r\x1b[K";
@@ -25,6 +27,34 @@ pub(super) fn show_progress(text: &str) {
         let line: String = escape::line(text).chars().take(columns - 1).collect();
         // Write errors are ignored: the terminal may have been closed, but the command still has to finish.
         let _ = write!(stderr, "{CLEAR_LINE}{line}");
+    }
+}
+
+/// How long the reason for a wait must stay the same before it is printed without a terminal.
+const REASON_PRINTED_AFTER: Duration = Duration::from_secs(5);
+
+/// Prints why a command waits, if standard error is not a terminal and so has no progress line.
+#[derive(Default)]
+pub(super) struct Reasons {
+    /// The present reason, and since when it applies.
+    present: Option<(String, Instant)>,
+    printed: String,
+}
+
+impl Reasons {
+    /// Notes the present reason, or `None` if the work makes progress. A reason that lasts is printed once.
+    pub(super) fn note(&mut self, reason: Option<&str>) {
+        if reason != self.present.as_ref().map(|(known, _)| known.as_str()) {
+            self.present = reason.map(|reason| (reason.to_owned(), Instant::now()));
+        }
+        if let Some((reason, since)) = &self.present
+            && since.elapsed() >= REASON_PRINTED_AFTER
+            && *reason != self.printed
+            && !io::stderr().is_terminal()
+        {
+            let _ = writeln!(io::stderr(), "{}", escape::line(reason));
+            self.printed.clone_from(reason);
+        }
     }
 }
 

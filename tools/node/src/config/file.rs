@@ -169,7 +169,8 @@ pub struct LimitsSection {
     /// Objects up to this size, at most 1 MiB, are stored with their metadata. A lower value saves disk writes, but costs CPU time.
     /// Default: `"8KiB"`.
     pub inline_bytes_max: Option<ByteSize>,
-    /// How long open requests may take after SIGTERM. Keep it below `TimeoutStopSec` of the systemd unit.
+    /// How long a node waits after SIGTERM for its open requests, and for uploads through other nodes that would
+    /// fail without it. Keep it below `TimeoutStopSec` of the systemd unit.
     /// Default: `300`.
     pub shutdown_seconds_max: Option<u32>,
     /// As `--upload-age-max`. A wrong clock or a long downtime does not cause uploads to be removed early.

@@ -11,8 +11,8 @@ use buckets_engine::format::DiskSizes;
 use buckets_env::real::{self, StartError, Warning};
 use buckets_ring::assembly::{Assembly, AssemblyError, FoundDisk, Refusal, assemble};
 use buckets_ring::endpoint::NodeAddress;
-use buckets_ring::topology::TOPOLOGY_FILE;
-use buckets_ring::{BlockChecksum, Coding, Endpoint, TopologyJson};
+use buckets_ring::topology::{MemberState, TOPOLOGY_FILE};
+use buckets_ring::{BlockChecksum, Coding, Endpoint, FormatJson, TopologyJson};
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::Path;
@@ -24,6 +24,24 @@ const DEV_CODING: Coding = match Coding::new(2, 2) {
 };
 /// Name of a marker file that exists next to the `--dev` disks while they are being formatted.
 const UNFINISHED_FILE: &str = "formatting";
+
+/// Fails if the disks of this node record that all of them were removed from the cluster.
+pub(super) fn check_not_removed(config: &NodeConfig) -> Result<(), DaemonError> {
+    let Some(NodeCluster { file, node: Some(node) }) = &config.cluster else { return Ok(()) };
+    let found = local_disks::identify_all(&config.disks);
+    let stored = found.iter().filter_map(local_disks::topology_on);
+    let own = stored.filter(|topology| topology.deployment == file.deployment);
+    let Some(topology) = own.max_by_key(|topology| topology.generation) else { return Ok(()) };
+    let is_removed = |format: FormatJson| {
+        let mut ever = topology.sets.iter().flat_map(|set| &set.disks);
+        ever.any(|disk| disk.uuid == format.disk && disk.state == MemberState::Removed)
+    };
+    let has_disks = topology.disks().any(|(.., disk)| disk.endpoint.node() == Some(node));
+    if !has_disks && found.iter().filter_map(local_disks::format_on).all(is_removed) {
+        return Err(DaemonError::Removed(node.name()));
+    }
+    Ok(())
+}
 
 /// Finds and locks the disks of this node. With `--dev`, first creates the disks.
 pub(super) fn open(config: &NodeConfig) -> Result<(Assembly, Vec<DiskLock>), DaemonError> {

@@ -6,8 +6,9 @@
 //! - A disk that another process uses prevents the start. Later, each core locks its disks for as long as it
 //!   has them open.
 //! - The port for clients is opened only when a core can answer on it.
-//! - When a running node gets SIGTERM or SIGINT, requests in progress get up to `shutdown_seconds_max` to
-//!   finish, disks are flushed, and the exit code is 0. A second Ctrl-C terminates the process immediately.
+//! - When a running node gets SIGTERM or SIGINT, its requests in progress and the uploads that need it get up to
+//!   `shutdown_seconds_max` to finish, disks are flushed, and the exit code is 0. A second Ctrl-C
+//!   terminates the process immediately.
 
 mod addresses;
 mod automatic_encryption;
@@ -158,6 +159,12 @@ pub enum DaemonError {
          replace` that `bucketsctl info` shows at another node, and start again"
     )]
     NoOtherNode,
+    /// Contains the name of the node.
+    #[error(
+        "node {0} was removed from the deployment, so do not start it again. To use the machine as a new node, empty its disks, \
+         and add it as docs/reference/scaling.md describes"
+    )]
+    Removed(String),
     #[error("the deployment has no active erasure set: format disks with `bucketsctl format`")]
     NoSets,
     #[error("cannot listen on {address}: {error}; {advice}")]
@@ -238,6 +245,7 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
     // The cluster file of `bucketsd server` is known only now.
     refuse_placeholders(&config)?;
     private_files::check(&config)?;
+    disks::check_not_removed(&config)?;
     let certificates = Certificates::load(&config)?;
     let empty = empty_start::prepare(
         &mut config,
@@ -377,11 +385,11 @@ fn run_node(mut config: NodeConfig, server: Option<&Server>, plan: Plan) -> Resu
         new_folders,
         disk_changes: config.is_server.then_some(disk_changes),
         services: services(&config, certificates.for_clients.as_ref(), s3_options),
-        shutdown: config
-            .limits
-            .shutdown_seconds_max
-            .map_or(SHUTDOWN_DEFAULT, |seconds| Duration::from_secs(seconds.into())),
         node_admin: StoreAdminOptions {
+            shutdown: config
+                .limits
+                .shutdown_seconds_max
+                .map_or(SHUTDOWN_DEFAULT, |seconds| Duration::from_secs(seconds.into())),
             last_status: LastAnswer::default(),
             tls: certificates.between_nodes.clone(),
             https: certificates.for_clients.clone(),

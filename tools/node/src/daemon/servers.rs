@@ -52,8 +52,6 @@ pub(super) struct Shared {
     pub(super) key_check: Option<super::gateway_key::KeyCheck>,
     /// Checks that no bucket has the name of the path prefix, if a bucket could have that name.
     pub(super) prefix_check: Option<super::path_prefix::NameCheck>,
-    /// How long requests in progress may take to finish at shutdown.
-    pub(super) shutdown: Duration,
     pub(super) node_admin: StoreAdminOptions,
     /// Where S3 clients reach this node.
     pub(super) address: SocketAddr,
@@ -73,8 +71,8 @@ enum Command {
     Listen,
     /// Closes the loopback port that the set-up steps use.
     EndSetUp,
-    /// Stops accepting connections, and waits until the requests in progress have finished or the shutdown
-    /// time limit has passed.
+    /// Stops accepting connections, and waits until the requests in progress and the uploads that need this
+    /// node have finished, or the shutdown time limit has passed.
     Drain,
     /// Flushes and closes the disks. All cores must have drained, because their requests may need the disks of any core.
     Close,
@@ -161,7 +159,7 @@ pub(super) fn start(
     let balancers: Vec<_> = shared.services.iter().map(balancer).collect();
     let response_key = LastResponseKey::default();
     let has_set_up = shared.set_up.is_some();
-    let shutdown = shared.shutdown;
+    let shutdown = shared.node_admin.shutdown;
     let serve = move |index, env, setup, commands| {
         Core { index, shared, balancers, response_key, metrics, profiler, commands, reports }.run(env, setup)
     };
@@ -234,7 +232,7 @@ impl Core {
                 Command::Listen => servers.listen(&env),
                 Command::EndSetUp => {
                     if let Some(server) = servers.set_up.take() {
-                        server.drain(self.shared.shutdown).await;
+                        server.drain(self.shared.node_admin.shutdown).await;
                     }
                     Ok(())
                 }
@@ -243,7 +241,10 @@ impl Core {
             let _ = self.reports.send(result);
         }
         let all = servers.for_clients.iter().map(|(server, _)| server).chain(&servers.set_up);
-        join_all(all.map(|server| server.drain(self.shared.shutdown))).await;
+        let shutdown = self.shared.node_admin.shutdown;
+        let began = env.now();
+        join_all(all.map(|server| server.drain(shutdown))).await;
+        store.wait_for_uploads(shutdown.saturating_sub(env.now().since(began))).await;
         store.retire().await;
         let _ = self.reports.send(Ok(()));
         self.commands.recv().await;

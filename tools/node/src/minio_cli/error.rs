@@ -42,6 +42,12 @@ pub enum ServerError {
     MixedSchemes,
     #[error("several nodes of one host have the folder {0}; write a URL for each, with a folder of its own")]
     SharedFolder(String),
+    /// The URLs and variables describe no new deployment of several nodes. Contains the reason.
+    #[error(
+        "{0}. If this node is no part of a new deployment, but has lost its disks, leave the settings as they are, and start it while \
+         another node of its URLs is running"
+    )]
+    NoLayout(Box<ServerError>),
     /// No set size divides the pools evenly. Contains the number of folders in each pool.
     #[error("{0} folders cannot be divided into sets of one size from 2 to 16; add or remove a folder")]
     NoSetSize(String),

@@ -115,14 +115,15 @@ pub(super) fn format_node(
     root: &Credentials,
 ) -> Result<(), ServerError> {
     let folders = layout.folders_of(Some(node));
-    let coding = layout.coding()?;
+    let no_layout = |error| ServerError::NoLayout(Box::new(error));
+    let coding = layout.coding().map_err(no_layout)?;
     let partitions = partitions(layout.pools.iter().flatten().count());
     let compose =
         |Founding { id, secret }| cluster::compose_pools(id, secret, coding, partitions, &layout.pools);
     let path = system_dir(&folders[0]).join(CLUSTER_FILE);
     let Ok(zeros) = Secret::new(&[0; SECRET_BYTES]) else { unreachable!("long enough for a secret") };
     let template = compose(Founding { id: DeploymentId::from_bytes([0; 16]), secret: zeros });
-    ClusterFile::parse(&path, &template)?;
+    ClusterFile::parse(&path, &template).map_err(|error| no_layout(error.into()))?;
     create(&folders, MinioData::Refuse)?;
 
     let key = secret::derive(root, &template);

@@ -134,7 +134,11 @@ impl Layout {
         // Only nodes are compared here, because startup already reports problems with this node's folders.
         let known: BTreeSet<_> =
             topology.disks().filter_map(|(.., disk)| disk.endpoint.node()).chain(moved.values()).collect();
+        let ever = || topology.sets.iter().flat_map(|set| &set.disks).filter_map(|disk| disk.endpoint.node());
         warnings.extend(self.nodes().difference(&known).map(|node| {
+            if ever().any(|other| other == *node) {
+                return format!("{} was removed from the deployment, so its URLs are ignored", node.name());
+            }
             format!(
                 "{} is not a node of the deployment; see \"Lost and new disks\" in docs/reference/server.md",
                 node.name()

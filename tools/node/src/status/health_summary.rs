@@ -35,6 +35,7 @@ const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (13, "a policy that is written for MinIO has the size limits of other policies"),
     (13, "on several nodes, a slow upload that compresses well can fail after its last byte"),
     (13, "a multipart copy of an encrypted object is refused unless it asks for encryption"),
+    (13, "a long upload can fail if two other nodes restart while it runs"),
 ];
 
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in
@@ -43,6 +44,8 @@ const ERROR_DAYS_MIN: u64 = 3;
 /// The wear, in percent, at which a disk counts as nearly worn out. A disk that took years to reach this wear
 /// has months left.
 const WORN_PERCENT: u64 = 90;
+/// The maximum number of disks that one concern names.
+const DISKS_NAMED_MAX: usize = 8;
 
 /// The common prefix of all suggested commands that replace disks.
 pub(crate) const REPLACE_COMMAND: &str = "sudo bucketsctl disk replace";
@@ -233,11 +236,10 @@ fn of_set(info: &ServerInfo, set: &SetInfo) -> Vec<Concern> {
     }
     let lost: Vec<&DiskInfo> = set.lost_disks_to_replace().collect();
     if !lost.is_empty() {
-        let title = disks_that(
-            &lost,
+        let titles = [
             "is lost, and the others cannot take all of its chunks",
             "are lost, and the others cannot take all of their chunks",
-        );
+        ];
         // Advise adding disks to the affected nodes or to new nodes, because the other nodes may already hold
         // as many chunks of an object as may be lost at once.
         let nodes: BTreeSet<&str> = lost.iter().filter_map(|disk| disk.node.as_deref()).collect();
@@ -249,7 +251,7 @@ fn of_set(info: &ServerInfo, set: &SetInfo) -> Vec<Concern> {
         let detail = format!(
             "there are too few other disks, or they have too little space; replace what is lost, or add disks to {target}"
         );
-        found.push(concern(Severity::Warning, title, detail));
+        found.extend(of_disks(Severity::Warning, &lost, titles, &detail));
     }
     found
 }
@@ -393,6 +395,12 @@ fn drain_advice(StopCheck { drain, is_needed, effect, .. }: StopCheck) -> String
         DrainState::Repairing { parts: None } => {
             "do not stop it yet, it is not known whether all objects have their chunks".to_owned()
         }
+        DrainState::Uploading { uploads, .. } => {
+            format!(
+                "do not stop it yet, {} through other nodes would fail without it",
+                count(uploads, "upload")
+            )
+        }
         DrainState::CatchingUp => {
             "do not stop it yet, disks of other nodes still have to catch up with recent writes".to_owned()
         }
@@ -482,11 +490,28 @@ fn of_failing_disk(disk: &DiskInfo, can_repair: bool) -> Option<Concern> {
     })
 }
 
-/// Returns `disk ENDPOINT` followed by `one` for a single disk, or `N disks` followed by `several`.
-fn disks_that(disks: &[&DiskInfo], one: &str, several: &str) -> String {
+/// Returns a concern that names `disks`, or `None` if there are none. The title is `disk ENDPOINT` followed by
+/// `one` for a single disk. Otherwise it is `N disks` followed by `several`, and the detail begins with their
+/// endpoints.
+fn of_disks(
+    severity: Severity,
+    disks: &[&DiskInfo],
+    [one, several]: [&str; 2],
+    detail: &str,
+) -> Option<Concern> {
     match disks {
-        [disk] => format!("disk {} {one}", disk.endpoint),
-        _ => format!("{} disks {several}", disks.len()),
+        [] => None,
+        [disk] => Some(concern(severity, format!("disk {} {one}", disk.endpoint), detail)),
+        _ => {
+            let named: Vec<&str> =
+                disks.iter().take(DISKS_NAMED_MAX).map(|disk| disk.endpoint.as_str()).collect();
+            let more = match disks.len() - named.len() {
+                0 => String::new(),
+                more => format!(" and {more} more, which `bucketsctl disk list` shows"),
+            };
+            let detail = format!("{}{more}; {detail}", named.join(", "));
+            Some(concern(severity, format!("{} disks {several}", disks.len()), detail))
+        }
     }
 }
 
@@ -499,17 +524,16 @@ fn of_slow_disks(info: &ServerInfo) -> Option<Concern> {
         return Some(concern(Severity::Warning, "all disks were slow at times".to_owned(), detail));
     }
     let detail =
-        "reads and writes avoid disks that are much slower than the others; replace it if it stays slow";
-    (!slow.is_empty()).then(|| concern(Severity::Warning, disks_that(&slow, "is slow", "are slow"), detail))
+        "reads and writes avoid disks that are much slower than the others; replace a disk that stays slow";
+    of_disks(Severity::Warning, &slow, ["is slow", "are slow"], detail)
 }
 
 fn of_damage(info: &ServerInfo) -> Option<Concern> {
     let chunks_of = |disk: &DiskInfo| disk.scrub.map_or(0, |scrub| scrub.damaged_chunks);
     let damaged: Vec<&DiskInfo> = info.disks().filter(|disk| chunks_of(disk) > 0).collect();
     let chunks = count(damaged.iter().map(|disk| chunks_of(disk)).sum(), "damaged chunk");
-    let title = disks_that(&damaged, &format!("has {chunks}"), &format!("have {chunks}"));
     let detail = "they are rebuilt from the other chunks of their objects, if there are any; replace the disk if new ones appear";
-    (!damaged.is_empty()).then(|| concern(Severity::Warning, title, detail))
+    of_disks(Severity::Warning, &damaged, [&format!("has {chunks}"), &format!("have {chunks}")], detail)
 }
 
 fn of_space(info: &ServerInfo) -> Option<Concern> {
@@ -520,11 +544,10 @@ fn of_space(info: &ServerInfo) -> Option<Concern> {
     let nearly_full = with(FullnessInfo::NearlyFull);
     if !full.is_empty() {
         let detail = "uploads are refused if too few other disks have space; delete objects or add disks";
-        return Some(concern(Severity::Critical, disks_that(&full, "is full", "are full"), detail));
+        return of_disks(Severity::Critical, &full, ["is full", "are full"], detail);
     }
-    let title = disks_that(&nearly_full, "is nearly full", "are nearly full");
     let detail = "uploads are refused once too few disks have space; delete objects or add disks";
-    (!nearly_full.is_empty()).then(|| concern(Severity::Warning, title, detail))
+    of_disks(Severity::Warning, &nearly_full, ["is nearly full", "are nearly full"], detail)
 }
 
 fn of_repairs(info: &ServerInfo, can_repair: bool) -> Vec<Concern> {
@@ -945,6 +968,8 @@ mod tests {
         let code = "the change of the erasure code waits for disks out of service";
         let moves = "moves between disks wait for space";
         assert_eq!(titles(&info), [disks[0], disks[1], code, moves]);
+        let detail = concerns(&info).remove(0).detail;
+        assert!(detail.starts_with("n1:9100/mnt/disk0, n2:9100/mnt/disk1; reads and writes"), "{detail}");
         info.throttle.paused = true;
         let paused = concerns(&info).pop().unwrap();
         assert_eq!(paused.title, "moves between disks are paused");

@@ -21,8 +21,8 @@ use crate::topology::{change, kept_chunks, recode, refusal};
 use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_admin_api::{
-    Activity, Concern, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged, ServerInfo,
-    Severity, SftpInfo, StopCheck, TopologyChange, TopologyMoves, Verdict, Workers,
+    Activity, Concern, DrainState, LatencyCount, NewDiskSettings, NodeActivity, ScrubChange, ScrubChanged,
+    ServerInfo, Severity, SftpInfo, StopCheck, TopologyChange, TopologyMoves, Verdict, Workers,
 };
 use buckets_engine::api::{BucketInfo, ObjectError, Usage};
 use buckets_engine::map::{DiskState, NodeMap};
@@ -66,6 +66,8 @@ pub(crate) struct StoreAdminOptions {
     /// Advice for the operator, set if this node started with empty disks.
     pub(crate) empty_start: Option<String>,
     pub(crate) map: Arc<NodeMap>,
+    /// How long requests in progress may take to finish at shutdown.
+    pub(crate) shutdown: Duration,
     /// Whether steps of [`crate::daemon::set_up`] are still running.
     pub(crate) is_setting_up: Arc<AtomicBool>,
     /// Whether this is the loopback server that the set-up steps use.
@@ -388,7 +390,13 @@ impl NodeAdmin for StoreAdmin {
             let mut info = self.info(Duration::ZERO).await?;
             broken_links::discount_ends(&mut info, &self.store.broken_links(), node);
             match info.nodes.iter().find(|known| known.name == node) {
-                Some(known) => Ok(stop_check::stop_check(&info, known)),
+                Some(known) => {
+                    let mut check = stop_check::stop_check(&info, known);
+                    if let DrainState::Uploading { wait_seconds, .. } = &mut check.drain {
+                        *wait_seconds = Some(self.options.shutdown.as_secs());
+                    }
+                    Ok(check)
+                }
                 None => Err(ObjectError::Conflict(format!(
                     "there is no node `{node}`; write host:port as the cluster file does"
                 ))),

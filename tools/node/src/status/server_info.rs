@@ -259,6 +259,7 @@ fn node_info(node: &PeerStatus, topology: &TopologyJson) -> NodeInfo {
         slow: report.is_some_and(|report| report.is_node_slow),
         clock_error_seconds: report.map(|report| report.clock_error_ms / 1000),
         leads: node.report.as_ref().and_then(|report| report.leads),
+        needed_by_uploads: report.map_or(0, |report| report.needed_by_uploads),
         cores: node.cores,
         newest_level: node.newest_level,
         version: report.map(|report| report.version.clone()).filter(|version| !version.is_empty()),
@@ -308,6 +309,8 @@ fn repairs_of(counters: &CoreCounters) -> RepairInfo {
         bytes_to_recode: counters.bytes_to_recode,
         bytes_recoded: counters.bytes_recoded,
         recoded_bytes_per_second: counters.recode_bytes_per_second,
+        recodes_awaiting_uploads: counters.recodes_awaiting_uploads,
+        recodes_awaiting_readers: counters.recodes_awaiting_readers,
         ..RepairInfo::default()
     }
 }

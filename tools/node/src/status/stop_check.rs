@@ -22,6 +22,9 @@ pub(crate) fn stop_check(info: &ServerInfo, node: &NodeInfo) -> StopCheck {
         {
             DrainState::CatchingUp
         }
+        DrainState::Drained if !is_needed && node.needed_by_uploads > 0 => {
+            DrainState::Uploading { uploads: node.needed_by_uploads, wait_seconds: None }
+        }
         drain => drain,
     };
     StopCheck {
@@ -329,6 +332,17 @@ mod tests {
         assert_ne!(drain(0), DrainState::Drained);
         // The node's own disks are not needed.
         assert_eq!(drain(1), DrainState::Drained);
+    }
+
+    #[test]
+    fn a_drained_node_waits_for_the_uploads_that_need_it() {
+        let mut info = three_nodes("4+2");
+        (info.nodes[1].condition, info.nodes[1].leads) = (NodeCondition::Draining, Some(0));
+        info.repairs = Some(RepairInfo::default());
+        info.nodes[0].needed_by_uploads = 5;
+        assert_eq!(check(&info, "n2:9100").drain, DrainState::Drained);
+        info.nodes[1].needed_by_uploads = 2;
+        assert_eq!(check(&info, "n2:9100").drain, DrainState::Uploading { uploads: 2, wait_seconds: None });
     }
 
     #[test]

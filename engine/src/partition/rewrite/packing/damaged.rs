@@ -7,10 +7,14 @@
 //!   partition searches for bodies to move in only one pack at a time.
 
 use super::cleaning::{Directory, Emptied};
+use super::content::read_directory;
 use super::{CLASS, Packer};
+use crate::chunk::Remains;
 use crate::core::Core;
+use crate::core::led_partitions::repair_queue::UNREADABLE_REPORTED_MAX;
 use crate::net::message::Refusal;
-use crate::partition::references::{Versions, Walked};
+use crate::partition::references::{Found, Versions, Walked};
+use crate::partition::version::KeyView;
 use crate::records::manifest::{Body, ChunkOwner, Manifest, PackEntry, PackedAt, Part};
 use crate::records::rows::{self, RowKind};
 use crate::times;
@@ -37,11 +41,54 @@ pub(in crate::partition) async fn empty_damaged_pack(
         }
     }
     if emptied.is_needed_elsewhere {
-        emptied
-            .unreadable
-            .push((BucketId::PACKS, format!("{pack}, whose objects `bucketsctl verify` names")));
+        emptied.unreadable.push(name_of_pack(pack));
     }
     Ok(emptied.unreadable)
+}
+
+/// Returns some of the versions whose bodies in a pack cannot be read now. Changes nothing.
+pub(in crate::partition) async fn unreadable_in_pack(
+    core: &Rc<Core>,
+    group: GroupId,
+    owner: &ChunkOwner,
+    part: &Part,
+    remains: &Remains<'_>,
+) -> Result<Vec<(BucketId, String)>, Refusal> {
+    let packer = Packer::begin(core, group, CLASS)?.ok_or(Refusal::Overloaded)?;
+    let pack = owner.version;
+    let (entries, mut may_have_others) = match read_directory(core, part, &Rc::new(owner.clone())).await {
+        Ok(entries) => (entries, false),
+        Err(_) => {
+            let Search { entries, has_damaged_records } = packer.search_alone(pack).await?;
+            (entries, has_damaged_records || core.map.has_split())
+        }
+    };
+    let mut unreadable = Vec::new();
+    for PackEntry { bucket, key, version, offset, len } in entries {
+        if unreadable.len() == UNREADABLE_REPORTED_MAX {
+            break;
+        }
+        if remains.has_range(offset.into()..u64::from(offset) + u64::from(len)).await? {
+            continue;
+        }
+        if core.map.group_for(bucket, &key) != group {
+            may_have_others = true;
+            continue;
+        }
+        let here = Body::Packed(PackedAt { pack, offset });
+        let versions = KeyView::new(core, group, &packer.lead.view, bucket, &key);
+        if let Some(found) = versions.version_with_body(version, |found| found.body == here).await? {
+            let name = ChunkOwner::of_version(bucket, &key, version);
+            unreadable.push((bucket, Found::of_small_body(found.manifest).describe(&name)));
+        }
+    }
+    unreadable.extend((may_have_others && unreadable.is_empty()).then(|| name_of_pack(pack)));
+    Ok(unreadable)
+}
+
+/// Stands for the objects of a pack that this partition cannot name.
+fn name_of_pack(pack: ObjectId) -> (BucketId, String) {
+    (BucketId::PACKS, format!("{pack}, whose objects `bucketsctl verify` names"))
 }
 
 impl Packer<'_> {
@@ -52,13 +99,16 @@ impl Packer<'_> {
         owner: &Rc<ChunkOwner>,
         part: &Part,
     ) -> Result<Emptied, Refusal> {
-        let latch = self.core.partitions.latches.lock(self.group, rows::all_released().start);
-        let latch = self.core.env.timeout(times::RETRY, latch).await.ok_or(Refusal::Overloaded)?;
-        let Search { entries, has_damaged_records } =
-            self.pacer.compute(self.search_bodies(owner.version)).await?;
-        drop(latch);
+        let Search { entries, has_damaged_records } = self.search_alone(owner.version).await?;
         let emptied = self.add_needed(owner, part, entries).await?;
         Ok(Emptied { is_needed_elsewhere: has_damaged_records, ..emptied })
+    }
+
+    /// Like [`Packer::search_bodies`], but only while the partition makes no other such search.
+    async fn search_alone(&self, pack: ObjectId) -> Result<Search, Refusal> {
+        let latch = self.core.partitions.latches.lock(self.group, rows::all_released().start);
+        let _latch = self.core.env.timeout(times::RETRY, latch).await.ok_or(Refusal::Overloaded)?;
+        self.pacer.compute(self.search_bodies(pack)).await
     }
 
     /// Searches all records of the partition for bodies in this pack.

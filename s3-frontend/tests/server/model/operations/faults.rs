@@ -1,10 +1,13 @@
 //! Faults of nodes, disks, links and remote stores, and the passing of time. A fault lasts until a step or a failing read ends it.
 
-use crate::model::run::Run;
+use super::objects::put_of;
+use crate::model::history::Object;
+use crate::model::run::{Run, code_of, describe, is_answer};
 use crate::model::state::Target;
 use crate::model::stores::Mood;
+use crate::model::writing::body_of;
 use buckets_env::sim::{Fault, SimDisk, SimNode};
-use buckets_ring::topology::MemberState;
+use buckets_ring::topology::{LEVEL_NEWEST, MemberState};
 use std::time::Duration;
 
 /// Chooses the node that fails next. If a node of the site is already unavailable, the same node is chosen
@@ -31,6 +34,37 @@ pub fn restart(run: &mut Run, target: &Target) -> Option<()> {
     let node = stop(run, target.site);
     run.sites[target.site].start(node);
     Some(())
+}
+
+/// Restarts the other nodes one after the other, as an operator does, while a slow PUT runs through one node.
+pub fn upload_across_restarts(run: &mut Run, target: &Target) -> Option<()> {
+    let site = target.site;
+    (run.setup.nodes > 1).then_some(())?;
+    run.check_verify_is_clean(site);
+    let topology = run.sites[site].topology();
+    // After other changes of the topology, the deployment may be unable to do without a node.
+    let must_succeed = topology.level == LEVEL_NEWEST && topology.disks().count() == run.setup.nodes;
+    let object = Object { body: body_of(1, 2_000_000), ..run.some_object(site) };
+    let write = put_of(run, target, object);
+    let through = run.below(run.setup.nodes);
+    let reply = run.send_slowly(site, through, &write.request, Duration::from_secs(20));
+    let ms = run.random.below(12_000);
+    run.wait(ms);
+    for node in (0..run.setup.nodes).filter(|node| *node != through) {
+        run.begin_fault(site);
+        run.sites[site].stop(node);
+        run.wait(500);
+        run.end_faults(site);
+    }
+    let reply = run.eventually("the slow upload ends", |_| reply.take().ok_or_else(String::new));
+    // A full queue of events refuses writes, with or without restarts.
+    let is_right = reply.as_ref().is_some_and(|reply| is_answer(reply) || code_of(reply) == "SlowDown");
+    assert!(is_right || !must_succeed, "{}", describe(&write.request, reply.as_ref()));
+    let reply = reply.filter(is_answer);
+    if reply.is_none() {
+        run.note_unanswered(&write.request);
+    }
+    run.conclude(write, reply).map(drop)
 }
 
 pub fn stop_node(run: &mut Run, target: &Target) -> Option<()> {

@@ -163,6 +163,7 @@ pub static OPERATIONS: &[Operation] = &[
     operation("recode", Topology, 2, AnyKey, topology::recode),
     operation("upgrade", Upgrades, 8, AnyKey, topology::upgrade),
     operation("restart", Faults, 3, AnyKey, faults::restart),
+    operation("upload-across-restarts", Faults, 2, AnyKey, faults::upload_across_restarts),
     operation("stop-node", Faults, 1, AnyKey, faults::stop_node),
     operation("crash-soon", Faults, 4, AnyKey, faults::crash_soon),
     operation("crash-site", Faults, 1, AnyKey, faults::crash_site),

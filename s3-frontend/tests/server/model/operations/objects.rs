@@ -9,7 +9,7 @@ use crate::model::state::{INTELLIGENT, Target, Versioning, key_name};
 use crate::model::writing::{Effect, Write, with_attributes};
 use crate::sites::{tags, with_md5};
 
-fn put_of(run: &mut Run, target: &Target, object: Object) -> Write {
+pub fn put_of(run: &mut Run, target: &Target, object: Object) -> Write {
     let request = Request::new("PUT", &target.path()).body(object.body.0.to_vec());
     let request = with_attributes(request, &object);
     let request = if object.lock.has_legal_hold { with_md5(request) } else { request };

@@ -1,7 +1,6 @@
 import {
   Alert,
   Button,
-  Code,
   Group,
   SegmentedControl,
   SimpleGrid,
@@ -28,6 +27,7 @@ import { SaveBar } from "../../ui/save_bar";
 import { Section } from "../../ui/section";
 import { WorkBadge } from "../../ui/state_badge";
 import { Moves, type PlannedChange, TopologyDialog } from "../../ui/topology_dialog";
+import { UnreadableObjects } from "../../ui/unreadable_objects";
 import { useDraft } from "../../ui/use_draft";
 import { BacklogSection } from "./backlogs";
 import { BatchSection } from "./batch_jobs";
@@ -89,7 +89,7 @@ function RepairsSection({ info }: { info: ServerInfo }) {
     >
       {!repairs && <Text size="sm">The server does not know the state of repairs.</Text>}
       {repairs && <RepairFigures repairs={repairs} isDone={judgement.repairs.state === "done"} />}
-      {unreadable.length > 0 && <Unreadable objects={unreadable} />}
+      {unreadable.length > 0 && <UnreadableObjects objects={unreadable} />}
     </Section>
   );
 }
@@ -141,22 +141,6 @@ function RepairFigures({ repairs, isDone }: { repairs: RepairInfo; isDone: boole
         </Text>
       )}
     </>
-  );
-}
-
-function Unreadable({ objects }: { objects: string[] }) {
-  return (
-    <Alert color="red" title="These objects cannot be repaired (there may be more)" mt="md">
-      <Stack gap="xs">
-        {objects.map(object => (
-          <Code key={object}>{object}</Code>
-        ))}
-        <Text size="sm">
-          Bring back the disks that have their chunks. Only if these disks are permanently lost, remove or replace them,
-          delete these versions and abort these uploads.
-        </Text>
-      </Stack>
-    </Alert>
   );
 }
 

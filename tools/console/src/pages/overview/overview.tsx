@@ -10,6 +10,7 @@ import { Page } from "../../ui/page";
 import { RemoteList } from "../../ui/remote_list";
 import { Section } from "../../ui/section";
 import { STANDING_COLORS } from "../../ui/state_badge";
+import { UnreadableObjects } from "../../ui/unreadable_objects";
 import { Attention } from "./attention_list";
 import { Capacity } from "./capacity";
 import { LargestBuckets } from "./largest_buckets";
@@ -64,6 +65,7 @@ function DeploymentOverview() {
       )}
       {info.data && <StateBanner info={info.data} answeredUnixMs={info.dataUpdatedAt} error={info.error} />}
       {info.isPending && <Skeleton h={110} />}
+      {info.data?.unreadable.length ? <UnreadableObjects objects={info.data.unreadable} /> : null}
       {info.data && <Attention concerns={info.data.attention} />}
       <SimpleGrid cols={{ base: 1, md: 2 }}>
         {info.data && <Capacity info={info.data} />}

@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// How often the server is polled for the progress of the drain.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a drain without `--timeout` waits for everything but uploads.
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 
 #[derive(Debug, clap::Args)]
 pub(in crate::ctl) struct DrainArgs {
@@ -29,10 +31,11 @@ pub(in crate::ctl) struct DrainArgs {
     /// means that you should not stop the node
     #[arg(long)]
     force: bool,
-    /// How long to wait until other nodes have taken over and repairs are finished; draining continues afterwards. Exit code 3: do not stop
-    /// the node yet, because of repairs
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = seconds::up_to::<3600>)]
-    timeout: u64,
+    /// How long to wait until other nodes have taken over, and repairs and the uploads that need the node are finished; draining continues
+    /// afterwards. Exit code 3: do not stop the node yet, because of repairs or uploads [default: 60, and for uploads the setting
+    /// shutdown_seconds_max]
+    #[arg(long, value_name = "SECONDS", value_parser = seconds::up_to::<3600>)]
+    timeout: Option<u64>,
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -68,6 +71,9 @@ struct Drained<'a> {
     reads_tolerate: Option<u8>,
     /// The number of parts with missing chunks, or `null` if it is unknown.
     parts_to_repair: Option<u64>,
+    /// The number of uploads through other nodes that would fail without the node. They are counted only once
+    /// no part is left to repair.
+    uploads: u64,
 }
 
 pub(super) fn drain(args: DrainArgs, out: &mut Output<'_>) -> Result<Exit, CtlError> {
@@ -89,24 +95,31 @@ pub(super) fn drain(args: DrainArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     };
     refuse_if_needed(&client.stop_check(&node)?)?;
     client.drain(&node)?;
-    let check = wait(&client, &node, Duration::from_secs(args.timeout), refuse_if_needed);
+    let check = wait(&client, &node, args.timeout.map(Duration::from_secs), refuse_if_needed);
     show_progress("");
     let check = check?;
     let StopCheck { drain, is_needed, effect, writes_tolerate, reads_tolerate } = check;
     let parts_to_repair = if let DrainState::Repairing { parts } = drain { parts } else { Some(0) };
+    let uploads = if let DrainState::Uploading { uploads, .. } = drain { uploads } else { 0 };
     let exit = match parts_to_repair {
         _ if is_needed => Exit::AtRisk,
-        Some(0) => Exit::Ok,
+        Some(0) if uploads == 0 => Exit::Ok,
         _ => Exit::Degraded,
     };
     if out.is_json {
         let node = NodeDrain { node: &node, draining: true };
-        write_json(out, &Drained { node, leads: 0, writes_tolerate, reads_tolerate, parts_to_repair })?;
+        write_json(
+            out,
+            &Drained { node, leads: 0, writes_tolerate, reads_tolerate, parts_to_repair, uploads },
+        )?;
         return Ok(exit);
     }
     writeln!(out, "{node} is drained: it leads no partitions, and its /ready returns 503")?;
     match parts_to_repair {
         _ if is_needed => writeln!(out, "DO NOT STOP IT: {effect}")?,
+        _ if uploads > 0 => {
+            writeln!(out, "DO NOT STOP IT YET: {}; to wait longer, repeat the command", would_fail(uploads))?
+        }
         Some(0) => writeln!(out, "it may be stopped: {effect}")?,
         parts => writeln!(
             out,
@@ -118,19 +131,33 @@ pub(super) fn drain(args: DrainArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
     Ok(exit)
 }
 
-/// Waits until the node is drained and no repairs remain, and returns the last stop check. Once `limit` has
-/// passed, returns that check if only repairs remain, and fails otherwise.
+fn would_fail(uploads: u64) -> String {
+    let plural = if uploads == 1 { "" } else { "s" };
+    format!("{uploads} upload{plural} through other nodes would fail without it")
+}
+
+/// Waits until the node is drained and no repairs or uploads need it, and returns the last stop check. Once
+/// `timeout` has passed, returns that check if only repairs or uploads remain, and fails otherwise.
 fn wait(
     client: &AdminClient,
     node: &str,
-    limit: Duration,
+    timeout: Option<Duration>,
     refuse_if_needed: impl Fn(&StopCheck) -> Result<(), CtlError>,
 ) -> Result<StopCheck, CtlError> {
     let start = Instant::now();
+    // Without `--timeout`, the time spent waiting for uploads does not count against the other waits.
+    let mut uploads_seen_after = Duration::ZERO;
     loop {
         let answer = client.stop_check(node);
-        let is_late = start.elapsed() >= limit;
         let drain = answer.as_ref().ok().map(|check| check.drain);
+        let limit = timeout.unwrap_or_else(|| match drain {
+            Some(DrainState::Uploading { wait_seconds, .. }) => {
+                uploads_seen_after = start.elapsed();
+                wait_seconds.map_or(TIMEOUT_DEFAULT, Duration::from_secs)
+            }
+            _ => uploads_seen_after + TIMEOUT_DEFAULT,
+        });
+        let is_late = start.elapsed() >= limit;
         // Checks again whether reads and writes can continue without this node, because another node may have
         // been drained at the same time. If this node has become necessary, its drain is undone, unless
         // `--force` is given.
@@ -141,7 +168,10 @@ fn wait(
         }
         let state = match drain {
             Some(DrainState::Drained) => return Ok(answer?),
-            Some(DrainState::Repairing { .. }) if is_late => return Ok(answer?),
+            Some(DrainState::Repairing { .. } | DrainState::Uploading { .. }) if is_late => {
+                return Ok(answer?);
+            }
+            Some(DrainState::Uploading { uploads, .. }) => format!("is drained, but {}", would_fail(uploads)),
             Some(DrainState::Repairing { parts }) => {
                 format!("is drained, but {} lack chunks", describe::parts(parts))
             }

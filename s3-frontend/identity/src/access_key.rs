@@ -125,6 +125,7 @@ impl Edit<'_> {
             expires_unix_ms: new.expires_unix_ms,
             is_disabled: false,
             is_disabled_by_owner: false,
+            is_disabled_everywhere: false,
             policy: new.policy,
             name: new.name,
             description: new.description,
@@ -218,6 +219,10 @@ impl Edit<'_> {
             Some(is_disabled) => is_disabled && change.is_by_owner && !key.is_disabled_by_administrator(),
             None => key.is_disabled_by_owner,
         };
+        let is_disabled_everywhere = match change.is_disabled {
+            Some(is_disabled) if !change.is_by_owner => is_disabled,
+            _ => key.is_disabled_everywhere,
+        };
         let stored = key.policy.as_deref();
         let new_policy = change
             .policy
@@ -241,6 +246,7 @@ impl Edit<'_> {
             policy,
             is_disabled: change.is_disabled.unwrap_or(key.is_disabled),
             is_disabled_by_owner,
+            is_disabled_everywhere,
             expires_unix_ms: change.expires_unix_ms.or(key.expires_unix_ms).filter(|expires| *expires > 0),
             name: change.name.unwrap_or(key.name),
             description: change.description.unwrap_or(key.description),

@@ -58,6 +58,10 @@ fn the_members_of_identity_records_never_change() {
         r#"{"account": "a", "user": null, "sealedSecret": "s", "secretVersion": 1, "createdUnixMs": 2, "name": "n",
         "expiresUnixMs": null, "isDisabled": true, "isDisabledByOwner": true, "policy": null, "description": "d"}"#,
     );
+    assert_survives::<AccessKey>(
+        r#"{"account": "a", "user": null, "sealedSecret": "s", "secretVersion": 1, "createdUnixMs": 2, "name": "n",
+        "expiresUnixMs": null, "isDisabled": true, "isDisabledEverywhere": true, "policy": null, "description": "d"}"#,
+    );
     assert_survives::<Link>(
         r#"{"account": "a", "owner": "o", "creator": "c", "accessKey": "k", "keyVersion": 1, "isOfSession": true,
         "issuedUnixMs": 2, "bucket": "b", "bucketId": "i", "bucketBirth": "s", "key": "k", "createdUnixMs": 3,

@@ -303,6 +303,10 @@ pub struct AccessKey {
     /// field drops it, and then only an administrator can enable the key.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_disabled_by_owner: bool,
+    /// Whether an administrator has disabled the key. No change by the owner writes this field, so the field
+    /// survives when sites merge such a change. See [`crate::sites::record_of`].
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_disabled_everywhere: bool,
     /// A policy that restricts the key to a subset of its user's permissions.
     pub policy: Option<String>,
     /// A human-readable name for the key.
@@ -320,7 +324,7 @@ impl AccessKey {
     /// Returns the key in the state in which only an administrator can enable it.
     #[must_use]
     pub fn disabled_by_administrator(self) -> AccessKey {
-        AccessKey { is_disabled: true, is_disabled_by_owner: false, ..self }
+        AccessKey { is_disabled: true, is_disabled_by_owner: false, is_disabled_everywhere: true, ..self }
     }
 
     /// Returns the account and the unique id of the key's owner, in the form of

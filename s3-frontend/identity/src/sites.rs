@@ -186,6 +186,9 @@ pub fn fields_of(name: &str, record: &[u8]) -> Option<Fields> {
 
 /// Builds a record from its exchanged fields. The fields that each site maintains for itself are taken from
 /// `former`, until [`mend`] recomputes them.
+///
+/// An administrator's disabling of an access key outweighs what the key's owner has done at another site before
+/// the disabling arrived there.
 pub fn record_of(
     values: &BTreeMap<String, Value>,
     former: Option<&[u8]>,
@@ -209,6 +212,10 @@ pub fn record_of(
             (None, Value::Object(document)) if field == "document" => all.extend(document.clone()),
             _ => drop(all.insert(field.clone(), value.clone())),
         }
+    }
+    if all.contains_key("isDisabledEverywhere") {
+        all.insert("isDisabled".to_owned(), true.into());
+        all.remove("isDisabledByOwner");
     }
     if !groups.is_empty() {
         all.insert("groups".to_owned(), groups.into());

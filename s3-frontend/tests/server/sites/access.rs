@@ -252,3 +252,47 @@ fn a_denial_stops_everybody_who_depends_on_its_record_but_not_root() {
         }
     });
 }
+
+#[test]
+fn an_owner_at_another_site_does_not_undo_the_disabling_of_a_key() {
+    const JOB: (&str, &str) = ("job", "secret-of-job");
+    let enable = |is_enabled| json!({ "enableKey": { "accessKey": JOB.0, "isEnabled": is_enabled } });
+    // What the owner does before the sites are cut off from each other, and after the administrator's disabling.
+    let cases: [(&[&str], &[&str]); 3] =
+        [(&[], &["Inactive"]), (&[], &["Inactive", "Active"]), (&["Inactive"], &["Active"])];
+    for (before, after) in cases {
+        let world = &two_sites(1000);
+        let set_status = |site: usize, status: &str| {
+            let reply = world.simulation.node("client").run(0, |_| async {
+                let mut owner = world.fixtures[site].client_of(ALICE.0, ALICE.1).await;
+                let parameters = [("AccessKeyId", JOB.0), ("Status", status), ("SelfService", "true")];
+                owner.query("iam", "UpdateAccessKey", &parameters).await
+            });
+            world.wait(5000);
+            reply.status
+        };
+        let status_of_job = |site| world.send_as(site, JOB, Request::new("GET", "/plain")).status;
+        add_alice(world, 0);
+        change(world, &json!({ "addKey": { "user": ALICE.0, "accessKey": JOB.0, "secretKey": JOB.1 } }));
+        for status in before {
+            assert_eq!(set_status(0, status), 200);
+        }
+        world.settle(0..2);
+
+        world.isolate(1);
+        change(world, &enable(false));
+        world.wait(5000);
+        for status in after {
+            assert_eq!(set_status(1, status), 200);
+        }
+        world.settle(0..2);
+        for site in 0..2 {
+            assert_eq!(set_status(site, "Active"), 403, "site {site}: {before:?}, {after:?}");
+            assert_eq!(status_of_job(site), 403, "site {site}: {before:?}, {after:?}");
+        }
+
+        change(world, &enable(true));
+        world.settle(0..2);
+        assert_eq!([0, 1].map(status_of_job), [200, 200], "{before:?}, {after:?}");
+    }
+}

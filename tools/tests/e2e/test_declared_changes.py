@@ -10,9 +10,10 @@ import pytest
 from botocore.exceptions import ClientError
 
 import old_disks
+from bucketsd import wait_until
 from deployment import Deployment
 from operator_shell import Shell
-from server_command import Server
+from server_command import ACCEPT_STORED_KEY, Server
 from test_declared import SECRET, declaration, declare, names, policy, spawn_until
 from test_old_disks import opened
 from test_provider_groups import client
@@ -233,3 +234,28 @@ def test_the_records_survive_a_new_secret_of_the_cluster():
         node.control("secret", "renew", check=True)
         deployment.file.write_text(text.replace(former, newer))
         assert "access key app is declared, but was removed" in restart(node, wanted) and not may_write(node)
+
+
+@pytest.mark.long
+def test_a_start_without_the_master_key_applies_the_declaration_when_the_key_arrives(tmp_path):
+    (key_file := tmp_path / "key").write_text("5a" * 32)
+    wanted = declaration()
+    with Server("data", **{ACCEPT_STORED_KEY: ""}) as node:
+
+        def start(timeout):
+            declare(node, wanted)
+            node.arguments += ["--master-keys-command", f"cat '{key_file}'"]
+            node.spawn().wait_ready(timeout)
+
+        start(30)
+        assert node.terminate() == 0
+        wanted["buckets"]["photos"]["settings"]["policy"] = "none"
+        wanted["keys"][0]["secretKey"] = NEW_SECRET
+        hidden = key_file.rename(tmp_path / "hidden")
+        start(90)
+        assert names(node) == ["photos"] and "cannot decrypt the stored secrets" in node.log()
+
+        hidden.rename(key_file)
+        wait_until(lambda: node.log().count("finished creating the declared") == 2, 120, node.log_tail)
+        assert node.ask("/photos")[0] == 403 and may_write(node, "app", NEW_SECRET) and not may_write(node), node.log_tail()
+        assert "declaration" not in str(node.info().get("attention"))

@@ -108,6 +108,10 @@ impl Running {
     pub(super) fn end_set_up(&self) -> Result<(), DaemonError> {
         self.send(Command::EndSetUp);
         self.wait()?;
+        self.become_ready()
+    }
+
+    pub(super) fn become_ready(&self) -> Result<(), DaemonError> {
         self.is_setting_up.store(false, Ordering::SeqCst);
         self.admit_clients()
     }

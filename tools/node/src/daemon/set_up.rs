@@ -4,8 +4,8 @@
 //! so they depend neither on the node's certificates nor on its addresses.
 //!
 //! Invariants:
-//! - The node is not ready until all steps have succeeded. If a step fails, the node stops with that step's
-//!   error.
+//! - The node is not ready until all steps have succeeded, unless a step calls [`OwnNode::become_ready`]. If a step
+//!   fails, the node stops with that step's error.
 //! - The ports for clients stay closed until all steps have succeeded, unless a step calls
 //!   [`OwnNode::admit_clients`].
 //! - The loopback port is open only while steps run. It trusts no proxy, and root has a secret key there that
@@ -59,6 +59,12 @@ impl OwnNode {
         let _ = self.events.send(Event::AdmitClients);
     }
 
+    /// Lets the node report that it is ready, while the last step goes on waiting for something that most requests
+    /// do not need.
+    pub fn become_ready(&self) {
+        let _ = self.events.send(Event::BecomeReady);
+    }
+
     /// Waits for the `verdict` of a check that needs a majority, and fails with `refusal` if the verdict is
     /// `false`. Admits clients if the verdict is late.
     pub(super) fn await_verdict(&self, verdict: &mpsc::Receiver<bool>, refusal: &str) -> Result<(), String> {
@@ -90,6 +96,7 @@ impl OwnNode {
 
 enum Event {
     AdmitClients,
+    BecomeReady,
     Report(Concern),
     Ended(Result<(), String>),
 }
@@ -168,6 +175,7 @@ impl SetUp {
             }
             match self.events.recv_timeout(SIGNAL_POLL_INTERVAL) {
                 Ok(Event::AdmitClients) => return running.admit_clients().map(|()| Progress::Admitted),
+                Ok(Event::BecomeReady) => return running.become_ready().map(|()| Progress::Admitted),
                 Ok(Event::Report(concern)) => {
                     let all = self.concerns.load().iter().cloned().chain([concern]).collect();
                     self.concerns.store(Arc::new(all));

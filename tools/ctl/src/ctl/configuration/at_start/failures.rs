@@ -4,6 +4,7 @@
 //! What must hold: while the deployment is available, each change is attempted only a limited number of
 //! times. The exception is a new deployment, in which temporary errors are retried without limit.
 
+use super::is_limited;
 use crate::ctl::CtlError;
 use buckets_client::AdminClientError;
 use std::collections::BTreeMap;
@@ -16,7 +17,8 @@ const ATTEMPTS_MAX: usize = 4;
 /// How long temporary errors are retried without counting as failed attempts, in a deployment that is
 /// available and not new. The time is limited because a tenant can cause such errors by exhausting a rate
 /// limit.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+const READING_RECORD: &str = "reading what earlier starts have applied";
 
 pub(super) struct Failure {
     pub(super) what: String,
@@ -33,6 +35,17 @@ impl Failure {
 
     pub(super) fn reading(error: impl Into<CtlError>) -> Failure {
         Failure::new("reading what exists", error)
+    }
+
+    pub(super) fn reading_record(error: AdminClientError) -> Failure {
+        Failure::new(READING_RECORD, error)
+    }
+
+    /// Whether the record of the declaration is unavailable for now. No tenant can cause that, and no change can be
+    /// applied without the record.
+    pub(super) fn lacks_record(&self) -> bool {
+        self.what == READING_RECORD
+            && matches!(&*self.error, CtlError::Client(error @ AdminClientError::Refused { status: 503, .. }) if !is_limited(error))
     }
 
     /// Whether the request has lost a race, such as the race for the claim.

@@ -18,6 +18,8 @@
 //! - A rejected change prevents the start only in a new deployment, which is still empty or has never served
 //!   clients. In any other deployment, a tenant or an upgrade may have caused the rejection, and neither may
 //!   keep a node from starting.
+//! - A declaration whose record is unavailable, as without the master key, is applied as soon as the record can be
+//!   read. The node serves in the meantime.
 
 mod bucket_updates;
 mod buckets;
@@ -42,13 +44,15 @@ use buckets_client::{AdminClient, AdminClientError, retry};
 use buckets_tools_node::config::NodeConfig;
 use buckets_tools_node::daemon::set_up::{OwnNode, Step};
 use declaration::Declaration;
-use failures::{Failure, Failures};
+use failures::{Failure, Failures, PATIENCE};
 use history::{History, account_parts, item_name};
 use parts::Rule;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 const PASS_PAUSE: Duration = Duration::from_millis(100);
+/// The pause between passes while the record of the declaration is unavailable.
+const RECORD_PAUSE: Duration = Duration::from_secs(1);
 /// The longest pause after a pass that has lost a race.
 const CONFLICT_PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The delay before each retry of a rate-limited request, in milliseconds. A pause of one second suffices
@@ -79,6 +83,7 @@ fn apply_changes(node: &OwnNode, declaration: &Declaration) -> Result<(), String
     let mut is_new = node.has_never_served().then_some(true);
     let mut warned = Instant::now();
     let mut conflict_pause = PASS_PAUSE;
+    let mut lacks_record_since = None;
     loop {
         let began = Instant::now();
         failures.begin_pass();
@@ -92,6 +97,7 @@ fn apply_changes(node: &OwnNode, declaration: &Declaration) -> Result<(), String
             differences: BTreeSet::new(),
         };
         let result = pass.begin(&mut is_new).and_then(|()| pass.run());
+        let lacks_record = result.as_ref().is_err_and(Failure::lacks_record);
         match pass.failures.tolerate(result) {
             Ok(accounts) if pass.failures.are_final() => {
                 return pass.conclude(node, &accounts.unwrap_or_default());
@@ -104,13 +110,19 @@ fn apply_changes(node: &OwnNode, declaration: &Declaration) -> Result<(), String
             }
             Err(Failure { error, .. }) if warned.elapsed() >= WARNING_INTERVAL => {
                 warned = Instant::now();
-                tracing::warn!(%error, "not ready: the declared buckets and identities wait for the deployment; see `bucketsctl info`");
+                tracing::warn!(%error, "the declared buckets and identities wait for the deployment; see `bucketsctl info`");
                 node.admit_clients();
             }
             Err(_) => {}
         }
         if is_new == Some(true) || !is_available(root) {
             failures.keep_waiting();
+        } else if lacks_record {
+            failures.keep_waiting();
+            if lacks_record_since.get_or_insert(began).elapsed() >= PATIENCE {
+                node.become_ready();
+            }
+            std::thread::sleep(RECORD_PAUSE);
         }
         std::thread::sleep(PASS_PAUSE);
     }
@@ -191,7 +203,7 @@ impl<'a> Pass<'a> {
     /// Applies the changes of accounts, identities and buckets. Returns the accounts that could be read.
     fn run(&mut self) -> Result<Vec<Account<'a>>, Failure> {
         let wanted = &self.declaration.wanted;
-        self.history = History::read(self.root, wanted).map_err(Failure::reading)?;
+        self.history = History::read(self.root, wanted).map_err(Failure::reading_record)?;
         let known = if wanted.accounts.is_empty() {
             BTreeMap::new()
         } else {

@@ -8,8 +8,9 @@
 //! - A part is reported as written only if at least K+1 chunks are flushed, so that every acknowledged object
 //!   has redundancy, unless the code is 1+0. Chunks that were not written are marked as missing.
 //! - If failures during the write leave at least K chunks but fewer than the write quorum, the part is copied
-//!   to the remaining disks before it is reported as written. A node that stops waits for the writes that
-//!   would have fewer than K chunks without it ([`crate::core::open_uploads`]).
+//!   to the remaining disks before it is reported as written. So is a part that has lost chunks in the restart
+//!   of one node, and could not be read during the restart of the next. A node that stops waits for the writes
+//!   that would have fewer than K chunks without it ([`crate::core::open_uploads`]).
 //! - Once enough chunks are written, the write waits only briefly for the rest. A disk or node that hangs
 //!   therefore costs a chunk, but does not fail the write.
 //! - For each disk that is out of service, the part has one data chunk less, so that it keeps its M parity
@@ -142,6 +143,9 @@ pub(crate) async fn write_part_with(
             count(&core.counters.parts_copied, 1);
             let copied = Box::pin(copy_degraded(core, &degraded, owner, lost)).await;
             if copied.is_err() && is_safe {
+                if let Some(open) = open {
+                    open.end_after_commit();
+                }
                 return Ok(degraded);
             }
             // Drop the degraded part in the background, because some of its disks may hang.
@@ -299,8 +303,8 @@ struct PartWriter<'a> {
     md5: Option<BodyHash<Md5>>,
     /// The running SHA-256, if the body has delegated that computation to this writer.
     sha256: Option<BodyHash<Sha256>>,
-    /// Set in a cluster, unless the part replaces a stored part.
-    open: Option<OpenUpload<'a>>,
+    /// Set in a cluster, if the part may have several stripes and does not need all its chunks.
+    open: Option<OpenUpload>,
 }
 
 impl<'a> PartWriter<'a> {
@@ -369,10 +373,6 @@ impl<'a> PartWriter<'a> {
             _ => StripeLayout::for_data_chunks(coding.k()),
         };
         let disks = places.iter().map(|place| Some(target.disks[usize::from(*place)]));
-        let open = match wanted {
-            Wanted::Enough => core.open_upload(codec.k(), disks.clone().flatten()),
-            Wanted::All => None,
-        };
         let disks = disks.chain(absent.iter().map(|_| None)).map(Cell::new).collect();
         let present = places.len();
         places.extend(absent);
@@ -402,7 +402,7 @@ impl<'a> PartWriter<'a> {
             full: Cell::new(false),
             md5: None,
             sha256: None,
-            open,
+            open: None,
         })
     }
 
@@ -427,6 +427,11 @@ impl<'a> PartWriter<'a> {
         let usual_layout = self.layout;
         let (memory, layout) = StripeMemory::with_layout(self.core, upload, usual_layout, length);
         self.layout = layout;
+        // A single stripe is written at one moment, so it cannot lose chunks in one restart after another.
+        let is_long = length.is_none_or(|length| length > u64::from(layout.stripe_bytes()));
+        if is_long && self.wanted == Wanted::Enough {
+            self.open = self.core.open_upload();
+        }
         let mut reader = StripeReader { core: self.core, length, body: &mut whole_body, digest, memory };
         let first = reader.fill(self.layout, self.written_at_once(0), 0).await?;
         // The topology may have changed while a slow client was sending the first stripe. A move waits only
@@ -437,7 +442,11 @@ impl<'a> PartWriter<'a> {
         {
             // The new writer does not use a lazy chunk record, because it may use disks whose logs do not get
             // the manifest.
-            *self = PartWriter { cached_bytes_max: self.cached_bytes_max, layout, ..newer };
+            let open = self.open.take();
+            *self = PartWriter { cached_bytes_max: self.cached_bytes_max, layout, open, ..newer };
+        }
+        if let Some(open) = &self.open {
+            open.begin_chunks(self.codec.k(), self.disks.iter().filter_map(Cell::get));
         }
         self.md5 = reader.digest.needs_md5().then(|| codecs.md5_lanes.begin(length));
         if computes_sha256 {
@@ -758,7 +767,8 @@ impl<'a> PartWriter<'a> {
                 tracing::debug!(chunk, %refusal, object = %self.object, "writing a chunk failed");
                 let is_full = refusal == Refusal::NoSpace;
                 self.full.set(self.full.get() || is_full);
-                if let (Some(open), Some(disk)) = (&self.open, self.disks[chunk].take()) {
+                let failed = self.disks[chunk].take();
+                if let (Some(open), Some(disk)) = (&self.open, failed) {
                     open.note_failed(disk);
                 }
                 if is_full {
@@ -814,6 +824,9 @@ impl<'a> PartWriter<'a> {
             .filter(|(_, disk)| disk.get().is_none())
             .fold(0u32, |missing, (chunk, _)| missing | 1 << chunk);
         count(&self.core.counters.chunks_unplaced, u64::from(missing.count_ones()));
+        if let Some(open) = self.open {
+            open.end_after_commit();
+        }
         let placement = Placement {
             partition: self.partition,
             generation: self.target.generation,

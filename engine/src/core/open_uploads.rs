@@ -8,6 +8,8 @@
 //! What must hold:
 //! - A chunk counts as gone once its disk was interrupted, even if the upload has written nothing since.
 //! - Uploads that have lost no chunk cause no message, unless a node is drained or cannot be done without.
+//! - A drain waits for repairs too, and a part is queued for repair when its manifest is committed. So a part
+//!   that lacks chunks needs its nodes until that commit is over.
 //! - A node believes a core for `times::NEED_OF_UPLOADS_EXPIRY`, so a core that has failed holds up no stop.
 
 use crate::core::Core;
@@ -41,9 +43,12 @@ pub(crate) struct OpenUploads {
 /// A part that is being written.
 struct Upload {
     began: Instant,
+    /// Whether this node was already drained when the upload began.
+    began_drained: bool,
     /// The number of chunks without which the upload fails.
     k: usize,
-    /// The disks whose chunks have not failed, each with its count of interruptions at the beginning.
+    /// The disks whose chunks have not failed, each with its count of interruptions when its chunk began. The
+    /// list is empty until the first stripe has arrived.
     disks: Vec<(DiskIndex, u64)>,
     /// The disks whose chunks have failed, each with the same count.
     failed: Vec<(DiskIndex, u64)>,
@@ -58,30 +63,34 @@ struct Need {
 }
 
 /// Counts an upload as open until the value is dropped.
-pub(crate) struct OpenUpload<'a> {
-    core: &'a Core,
+pub(crate) struct OpenUpload {
+    core: Rc<Core>,
     number: u64,
 }
 
 impl Upload {
-    /// Returns the other nodes without which fewer than K chunks would be left. Drained nodes count as gone,
+    /// Returns the nodes without which fewer than K chunks would be left. Drained nodes count as gone,
     /// because they may stop at any time.
     fn needed_nodes(&self, map: &NodeMap) -> BTreeSet<NodeIndex> {
         let node_of = |(disk, _): &(DiskIndex, u64)| map.disk(*disk).node;
         let stays = |chunk: &&(DiskIndex, u64)| {
             map.disk(chunk.0).interruptions() == chunk.1 && !map.node(node_of(chunk)).is_draining()
         };
-        let left_without =
-            |node| self.disks.iter().filter(stays).filter(|chunk| node_of(chunk) != node).count();
-        self.disks
-            .iter()
-            .map(node_of)
-            .filter(|node| *node != map.own && left_without(*node) < self.k)
-            .collect()
+        let left: Vec<NodeIndex> = self.disks.iter().filter(stays).map(node_of).collect();
+        let left_without = |node: NodeIndex| left.iter().filter(|other| **other != node).count();
+        self.disks.iter().map(node_of).filter(|node| left_without(*node) < self.k).collect()
     }
 }
 
-impl OpenUpload<'_> {
+impl OpenUpload {
+    /// Notes that the upload begins to write chunks to `disks`, and needs `k` of these chunks.
+    pub(crate) fn begin_chunks(&self, k: usize, disks: impl Iterator<Item = DiskIndex>) {
+        if let Some(upload) = self.core.open_uploads.own.borrow_mut().get_mut(&self.number) {
+            upload.k = k;
+            upload.disks = disks.map(|disk| (disk, self.core.map.disk(disk).interruptions())).collect();
+        }
+    }
+
     /// Notes that the chunk on `disk` has failed.
     pub(crate) fn note_failed(&self, disk: DiskIndex) {
         if let Some(upload) = self.core.open_uploads.own.borrow_mut().get_mut(&self.number) {
@@ -102,37 +111,67 @@ impl OpenUpload<'_> {
     /// Whether the part has lost chunks in a restart that is over, and could not be read during the restart of
     /// the next node. That node may stop as soon as the upload has ended, before any repair.
     pub(crate) fn is_exposed_to_next_restart(&self) -> bool {
-        let needs_node = |upload: &Upload| !upload.needed_nodes(&self.core.map).is_empty();
-        !self.returned_disks().is_empty()
-            && self.core.open_uploads.own.borrow().get(&self.number).is_some_and(needs_node)
+        !self.returned_disks().is_empty() && self.needs_node_after_failure()
+    }
+
+    /// Ends the upload, whose part is about to be committed. If the part lacks chunks and cannot do without
+    /// some node, the upload counts as open for as long as the commit may take.
+    pub(crate) fn end_after_commit(self) {
+        if self.needs_node_after_failure() {
+            let env = self.core.env.clone();
+            env.clone().spawn(async move {
+                env.sleep(times::REQUEST_TIMEOUT).await;
+                drop(self);
+            });
+        }
+    }
+
+    fn needs_node_after_failure(&self) -> bool {
+        let own = self.core.open_uploads.own.borrow();
+        let upload = own.get(&self.number);
+        upload.is_some_and(|upload| {
+            !upload.failed.is_empty() && !upload.needed_nodes(&self.core.map).is_empty()
+        })
     }
 }
 
-impl Drop for OpenUpload<'_> {
+impl Drop for OpenUpload {
     fn drop(&mut self) {
         self.core.open_uploads.own.borrow_mut().remove(&self.number);
     }
 }
 
 impl Core {
-    /// Notes an upload that writes to `disks`, and needs `k` of them. Returns `None` if there is no other
-    /// node that could be told about the upload.
-    pub(crate) fn open_upload(
-        self: &Rc<Self>,
-        k: usize,
-        disks: impl Iterator<Item = DiskIndex>,
-    ) -> Option<OpenUpload<'_>> {
+    /// Notes that an upload begins. Returns `None` if the deployment has no other node, so that no rolling
+    /// restart is possible.
+    pub(crate) fn open_upload(self: &Rc<Self>) -> Option<OpenUpload> {
         if !self.map.has_others() {
             return None;
         }
         let open = &self.open_uploads;
         let number = open.next_number.replace(open.next_number.get() + 1);
-        let disks = disks.map(|disk| (disk, self.map.disk(disk).interruptions())).collect();
-        open.own.borrow_mut().insert(number, Upload { began: self.env.now(), k, disks, failed: Vec::new() });
+        let upload = Upload {
+            began: self.env.now(),
+            began_drained: self.map.own_node().is_draining(),
+            k: 0,
+            disks: Vec::new(),
+            failed: Vec::new(),
+        };
+        open.own.borrow_mut().insert(number, upload);
         if !open.is_announcing.replace(true) {
             self.env.spawn(announce_needs(self.clone()));
         }
-        Some(OpenUpload { core: self, number })
+        Some(OpenUpload { core: self.clone(), number })
+    }
+
+    /// Returns the number of uploads that this core knows of, and for which a drain of this node waits. The
+    /// core's own uploads count only if they began before the drain, because a drained node still serves the
+    /// clients that do not use a load balancer, and the drain would never end.
+    pub(crate) fn uploads_that_delay_drain(&self) -> u64 {
+        let is_drained = self.map.own_node().is_draining();
+        let own = self.open_uploads.own.borrow();
+        let awaited = own.values().filter(|upload| is_drained && !upload.began_drained);
+        awaited.count() as u64 + self.uploads_that_need_node(self.env.now())
     }
 
     /// Records that `uploads` uploads of the core `sender` need this node. Runs on core 0.
@@ -151,7 +190,7 @@ impl Core {
 
     /// Returns the number of uploads on other nodes and gateways that would fail without this node. A sender
     /// is left out if all its uploads began after `began_by`. Only core 0 knows of these uploads.
-    pub(crate) fn uploads_that_need_node(&self, began_by: Instant) -> u64 {
+    fn uploads_that_need_node(&self, began_by: Instant) -> u64 {
         let now = self.env.now();
         let of_others = self.open_uploads.of_others.borrow();
         let needs = of_others.values().filter(|(need, arrived)| {
@@ -193,20 +232,26 @@ async fn announce_needs(core: Rc<Core>) {
     let mut told = BTreeSet::new();
     while !open.own.borrow().is_empty() || !told.is_empty() {
         core.env.sleep(times::NEED_OF_UPLOADS_INTERVAL).await;
-        if core.map.topology().level < LEVEL_OF_NEEDED_NODES {
-            continue;
-        }
         let now = core.env.now();
         let none = Need { uploads: 0, oldest: now };
         // The nodes that were needed last time also learn that they no longer are.
         let mut needs: BTreeMap<NodeIndex, Need> = told.iter().map(|node| (*node, none)).collect();
         for upload in open.own.borrow().values() {
+            if core.has_many_nodes() {
+                // Only heartbeats reveal a restart while the upload writes nothing, and only used nodes get them.
+                upload.disks.iter().for_each(|(disk, _)| core.map.note_use(core.map.disk(*disk).node, now));
+            }
             for node in upload.needed_nodes(&core.map) {
                 let need = needs.entry(node).or_insert(none);
                 *need = Need { uploads: need.uploads + 1, oldest: need.oldest.min(upload.began) };
             }
         }
-        needs.retain(|node, _| core.map.node(*node).state() == NodeState::Up);
+        needs.retain(|node, _| {
+            let mapped = core.map.node(*node);
+            core.map.is_other_node(*node)
+                && mapped.state() == NodeState::Up
+                && mapped.newest_level() >= LEVEL_OF_NEEDED_NODES
+        });
         told = needs.iter().filter(|(_, need)| need.uploads > 0).map(|(node, _)| *node).collect();
         let messages = needs.into_iter().map(|(node, Need { uploads, oldest })| {
             let sender = *open.sender.get_or_init(|| core.env.random_u64());

@@ -33,7 +33,8 @@ pub(crate) const LEVEL_OF_KEYED_SEAL: u16 = 13;
 
 /// The format level from which a writer asks the disks of other nodes to keep its unfinished chunks open.
 pub(crate) const LEVEL_OF_KEPT_CHUNKS: u16 = 13;
-/// The format level from which a node is told about the uploads that would fail without it.
+/// A node that supports this format level is told about the uploads that would fail without it, also before
+/// the deployment has reached the level.
 pub(crate) const LEVEL_OF_NEEDED_NODES: u16 = 13;
 
 /// The feature of setting notifications aside: their rows, and the request that resends or discards them.

@@ -81,7 +81,8 @@ pub struct NodeReport {
     pub leads: Option<u64>,
     /// Whether the node is drained.
     pub is_draining: bool,
-    /// The number of uploads through other nodes and gateways that would fail without the node.
+    /// The number of uploads that would fail without the node: uploads through other nodes and gateways that
+    /// need its chunks, and, if the node is drained, its own uploads that began before the drain.
     pub needed_by_uploads: u64,
     /// Whether the node is slow or far from the other nodes, and therefore avoids leading Raft groups.
     pub is_node_slow: bool,

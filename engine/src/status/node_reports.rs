@@ -60,7 +60,7 @@ impl Core {
         report.leads = Some(statuses.iter().filter(|status| status.role == Role::Leader).count() as u64);
         report.cpu_us = Some(u64::try_from(self.env.cpu_time().as_micros()).unwrap_or(u64::MAX));
         report.is_draining = map.own_node().is_draining();
-        report.needed_by_uploads = self.uploads_that_need_node(now);
+        report.needed_by_uploads = self.uploads_that_delay_drain();
         report.is_node_slow = map.own_node().is_node_slow();
         report.clock_error_ms = map.own_node().clock_error_ms();
         report.master_keys =

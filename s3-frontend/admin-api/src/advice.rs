@@ -101,8 +101,8 @@ pub enum DrainState {
     /// The node leads no Raft groups, but writes would stall without it because the replicas on other disks
     /// are far behind, for example after a restart.
     CatchingUp,
-    /// The node leads no Raft groups, but uploads through other nodes or gateways would fail without it,
-    /// because they have lost chunks already, for example in the restart of another node.
+    /// The node leads no Raft groups, but uploads would fail without it. These run through the node itself, or
+    /// have lost chunks already, for example in the restart of another node.
     Uploading {
         /// The number of these uploads.
         uploads: u64,

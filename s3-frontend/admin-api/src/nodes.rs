@@ -34,7 +34,8 @@ pub struct NodeInfo {
     pub clock_error_seconds: Option<i64>,
     /// The number of Raft groups that the node leads, including the root group; `null` if not known.
     pub leads: Option<u64>,
-    /// The number of uploads through other nodes and gateways that would fail without the node.
+    /// The number of uploads that would fail without the node: uploads through other nodes and gateways that
+    /// need its chunks, and, if the node is drained, its own uploads that began before the drain.
     #[serde(default, skip_serializing_if = "crate::is_zero")]
     pub needed_by_uploads: u64,
     /// The number of the node's cores; `null` if not known.

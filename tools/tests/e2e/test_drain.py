@@ -100,7 +100,7 @@ def test_a_drain_and_a_stop_wait_for_an_upload_that_has_lost_chunks():
                 assert second.terminate() == 0
                 second.spawn()
                 wait_healthy(nodes)
-                assert "DO NOT STOP IT YET: 1 upload through other nodes" in drain(third, "--timeout", "10", code=3)
+                assert "DO NOT STOP IT YET: 1 upload would fail" in drain(third, "--timeout", "10", code=3)
                 assert "do not stop it yet, 1 upload" in first.control("info").stdout
                 stopped = pool.submit(third.terminate, 120)
                 wait_until(lambda: "waiting for uploads through other nodes" in third.log(), tell=third.log_tail)

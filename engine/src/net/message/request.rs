@@ -247,7 +247,8 @@ requests! {
         /// With `true`, the node hands over all leaderships and accepts no new ones, so that it can be
         /// stopped. With `false`, the node may lead again.
         Drain(bool) -> (),
-        /// Tells a node how many uploads of the sending core would fail without it. Needs format level 13.
+        /// Tells a node how many uploads of the sending core would fail without it. Sent only to nodes that
+        /// support format level 13.
         UploadsNeedNode {
             /// A random id of the sending core.
             sender: u64,

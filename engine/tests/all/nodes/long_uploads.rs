@@ -1,7 +1,7 @@
 //! Uploads that take longer than the restarts of other nodes.
 
 use super::{run, run_nodes, three_nodes, with_bucket};
-use crate::model::nodes::{Nodes, Plan};
+use crate::model::nodes::{Nodes, PORT, Plan};
 use crate::model::{BUCKET, Body, Content, check_content, put_request};
 use buckets_engine::api::{BodySource, Filling, ObjectError};
 use buckets_engine::object::store::Store;
@@ -12,7 +12,9 @@ use buckets_ring::topology::TopologyJson;
 use futures::future::{join, join_all};
 use std::time::Duration;
 
-const CONTENT: Content = Content { seed: 3, len: 6_000_000 };
+/// With this seed, the body is plain and has a known length. So with `Pace::Even`, the first stripe is written
+/// after 12 seconds.
+const CONTENT: Content = Content { seed: 2, len: 6_000_000 };
 const PIECE_BYTES: usize = 100_000;
 const PIECES: u32 = (CONTENT.len / PIECE_BYTES as u64) as u32;
 const SECOND: Duration = Duration::from_secs(1);
@@ -53,8 +55,8 @@ async fn upload(env: &Env, store: &Store, pace: Pace) -> Result<(), ObjectError>
     store.put(put_request(BUCKET, "long", CONTENT), &mut body).await.map(drop)
 }
 
-/// Stops a node as the daemon does, and starts it again. Returns how long the node has waited for uploads.
-async fn restart(env: &Env, nodes: &Nodes, node: usize, limit: Duration) -> Duration {
+/// Stops a node as the daemon does. Returns how long the node has waited for uploads.
+async fn stop(env: &Env, nodes: &Nodes, node: usize, limit: Duration) -> Duration {
     let stores = join_all([0, 1].map(|core| nodes.store(env, node, core))).await;
     let began = env.now();
     join_all(stores.iter().map(|store| store.wait_for_uploads(limit))).await;
@@ -64,9 +66,18 @@ async fn restart(env: &Env, nodes: &Nodes, node: usize, limit: Duration) -> Dura
     drop(stores);
     nodes.kill(node);
     env.sleep(SECOND / 2).await;
+    waited
+}
+
+async fn start(env: &Env, nodes: &Nodes, node: usize) {
     nodes.start(node);
     nodes.store(env, node, 0).await;
     env.sleep(SECOND).await;
+}
+
+async fn restart(env: &Env, nodes: &Nodes, node: usize, limit: Duration) -> Duration {
+    let waited = stop(env, nodes, node, limit).await;
+    start(env, nodes, node).await;
     waited
 }
 
@@ -173,35 +184,70 @@ fn a_stop_does_not_wait_for_the_uploads_of_a_node_that_has_failed() {
 
 /// The last release cannot read the message.
 #[test]
-fn no_node_is_told_about_uploads_before_the_upgrade_is_finished() {
-    let simulation = Simulation::new(0);
-    let topology = TopologyJson { level: 12, ..three_nodes().topology(&mut simulation.rng()) };
-    let nodes = Nodes::format_as(&simulation, three_nodes(), topology, 0);
-    run_nodes(simulation, nodes, async |_, nodes, env| {
-        let store = with_bucket(nodes, &env).await;
+fn before_the_upgrade_is_finished_only_upgraded_nodes_are_told_about_uploads() {
+    for newest_level in [12, 13] {
+        let simulation = Simulation::new(0);
+        let topology = TopologyJson { level: 12, ..three_nodes().topology(&mut simulation.rng()) };
+        let nodes = Nodes::format_as(&simulation, three_nodes(), topology, 0);
+        run_nodes(simulation, nodes, async |_, nodes, env| {
+            let store = with_bucket(nodes, &env).await;
+            let versions = nodes.versions.replace(1..=newest_level);
+            restart(&env, nodes, 2, STOP_LIMIT).await;
+            nodes.versions.replace(versions);
+            let maintenance = async {
+                env.sleep(SECOND * 15).await;
+                restart(&env, nodes, 1, STOP_LIMIT).await;
+                assert_eq!(needed_by_uploads(&store).await, [0, 0, u64::from(newest_level == 13)]);
+            };
+            join(upload(&env, &store, Pace::Even), maintenance).await.0.unwrap();
+        });
+    }
+}
+
+#[test]
+fn a_drain_waits_for_the_uploads_that_began_on_its_node_before_the_drain() {
+    run(0, three_nodes(), async |_, nodes, env| {
+        let observer = with_bucket(nodes, &env).await;
+        let store = nodes.store(&env, 1, 1).await;
         let maintenance = async {
-            env.sleep(SECOND * 15).await;
-            restart(&env, nodes, 1, STOP_LIMIT).await;
-            assert_eq!(needed_by_uploads(&store).await, [0, 0, 0]);
+            env.sleep(SECOND).await;
+            assert_eq!(needed_by_uploads(&observer).await[1], 0);
+            observer.drain(&format!("n2:{PORT}"), true).await.unwrap();
+            assert_eq!(needed_by_uploads(&observer).await[1], 1);
+            env.sleep(SECOND * 30).await;
+            let check = async {
+                env.sleep(SECOND * 50).await;
+                assert_eq!(needed_by_uploads(&observer).await[1], 0);
+            };
+            join(upload(&env, &store, Pace::Even), check).await.0.unwrap();
         };
         join(upload(&env, &store, Pace::Even), maintenance).await.0.unwrap();
     });
 }
 
 /// With 3+3, the four chunks on two nodes are enough to acknowledge the upload, but not to read it while one
-/// of these nodes is stopped.
+/// of these nodes is stopped. The upload ends either before or after the first node is back.
 #[test]
-fn an_upload_can_be_read_while_the_node_that_has_waited_for_it_is_stopped() {
-    let plan = Plan { coding: Coding::new(3, 3).unwrap(), ..three_nodes() };
-    run(0, plan, async |_, nodes, env| {
-        let store = with_bucket(nodes, &env).await;
-        let maintenance = async {
-            env.sleep(SECOND * 15).await;
-            restart(&env, nodes, 1, STOP_LIMIT).await;
-        };
-        join(upload(&env, &store, Pace::Even), maintenance).await.0.unwrap();
-        nodes.kill(2);
-        env.sleep(SECOND * 5).await;
-        check_content(&nodes.store(&env, 1, 0).await, "long", CONTENT).await;
-    });
+fn an_upload_with_few_chunks_can_be_read_while_the_next_node_is_stopped() {
+    for ends_during_restart in [false, true] {
+        let plan = Plan { coding: Coding::new(3, 3).unwrap(), ..three_nodes() };
+        run(0, plan, async |_, nodes, env| {
+            let store = with_bucket(nodes, &env).await;
+            let maintenance = async {
+                env.sleep(SECOND * 15).await;
+                stop(&env, nodes, 1, STOP_LIMIT).await;
+                if !ends_during_restart {
+                    start(&env, nodes, 1).await;
+                    stop(&env, nodes, 2, STOP_LIMIT).await;
+                }
+            };
+            join(upload(&env, &store, Pace::Even), maintenance).await.0.unwrap();
+            if ends_during_restart {
+                start(&env, nodes, 1).await;
+                assert_eq!(needed_by_uploads(&store).await, [0, 0, 1]);
+                stop(&env, nodes, 2, STOP_LIMIT).await;
+            }
+            check_content(&nodes.store(&env, 1, 0).await, "long", CONTENT).await;
+        });
+    }
 }

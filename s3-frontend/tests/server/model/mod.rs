@@ -136,6 +136,11 @@ const FOUND: &[(u64, &str)] = &[
         1,
         "sites=2 joined=1 nodes=3 disks=1 partitions=2 level=11 keys=3 sizes=6 queue=1000 day=30 buckets=versioned; put:0.0.0.1 put:1.0.1.1 restore-site:1.0.0.4",
     ),
+    // The restarts of two nodes failed an upload through the third node.
+    (
+        1,
+        "sites=1 nodes=3 disks=1 partitions=1 level=13 keys=3 sizes=1 day=3600 buckets=plain; upload-across-restarts:0.0.0.1 upload-across-restarts:0.0.1.2",
+    ),
     // A move that lost the race with a rename kept its loan.
     (
         31551,

@@ -35,7 +35,6 @@ const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (13, "a policy that is written for MinIO has the size limits of other policies"),
     (13, "on several nodes, a slow upload that compresses well can fail after its last byte"),
     (13, "a multipart copy of an encrypted object is refused unless it asks for encryption"),
-    (13, "a long upload can fail if two other nodes restart while it runs"),
 ];
 
 /// A disk with errors on at least this many of the last 30 days will probably fail. A single damaged block in
@@ -396,10 +395,7 @@ fn drain_advice(StopCheck { drain, is_needed, effect, .. }: StopCheck) -> String
             "do not stop it yet, it is not known whether all objects have their chunks".to_owned()
         }
         DrainState::Uploading { uploads, .. } => {
-            format!(
-                "do not stop it yet, {} through other nodes would fail without it",
-                count(uploads, "upload")
-            )
+            format!("do not stop it yet, {} would fail without it", count(uploads, "upload"))
         }
         DrainState::CatchingUp => {
             "do not stop it yet, disks of other nodes still have to catch up with recent writes".to_owned()

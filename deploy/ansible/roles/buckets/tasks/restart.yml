@@ -13,9 +13,12 @@
       ansible.builtin.command: bucketsctl info --wait
       changed_when: false
 
-    # Refuses if reads or writes would fail without the node.
+    # Refuses if reads or writes would fail without the node. The exit code 3 means that repairs or uploads still need the node.
     - name: Drain the node
       ansible.builtin.command: "bucketsctl node drain {{ buckets_node }} --timeout 600"
+      register: buckets_drain
+      until: buckets_drain.rc != 3
+      retries: 5
       when: groups['buckets'] | length > 1
       changed_when: true
 

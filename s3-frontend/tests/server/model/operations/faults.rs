@@ -7,7 +7,7 @@ use crate::model::state::Target;
 use crate::model::stores::Mood;
 use crate::model::writing::body_of;
 use buckets_env::sim::{Fault, SimDisk, SimNode};
-use buckets_ring::topology::{LEVEL_NEWEST, MemberState};
+use buckets_ring::topology::MemberState;
 use std::time::Duration;
 
 /// Chooses the node that fails next. If a node of the site is already unavailable, the same node is chosen
@@ -41,9 +41,8 @@ pub fn upload_across_restarts(run: &mut Run, target: &Target) -> Option<()> {
     let site = target.site;
     (run.setup.nodes > 1).then_some(())?;
     run.check_verify_is_clean(site);
-    let topology = run.sites[site].topology();
     // After other changes of the topology, the deployment may be unable to do without a node.
-    let must_succeed = topology.level == LEVEL_NEWEST && topology.disks().count() == run.setup.nodes;
+    let must_succeed = run.sites[site].topology().disks().count() == run.setup.nodes;
     let object = Object { body: body_of(1, 2_000_000), ..run.some_object(site) };
     let write = put_of(run, target, object);
     let through = run.below(run.setup.nodes);

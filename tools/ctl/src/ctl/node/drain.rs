@@ -6,7 +6,7 @@
 //!   without that node.
 //! - The exit code of `drain` is 0 only if the server reports that the node may be stopped.
 
-use super::super::progress::show_progress;
+use super::super::progress::{Reasons, show_progress};
 use super::super::{CtlError, Output, ServerArgs, describe, write_json};
 use super::find;
 use crate::ctl::seconds;
@@ -71,8 +71,8 @@ struct Drained<'a> {
     reads_tolerate: Option<u8>,
     /// The number of parts with missing chunks, or `null` if it is unknown.
     parts_to_repair: Option<u64>,
-    /// The number of uploads through other nodes that would fail without the node. They are counted only once
-    /// no part is left to repair.
+    /// The number of uploads that would fail without the node. They are counted only once no part is left to
+    /// repair.
     uploads: u64,
 }
 
@@ -133,7 +133,7 @@ pub(super) fn drain(args: DrainArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
 
 fn would_fail(uploads: u64) -> String {
     let plural = if uploads == 1 { "" } else { "s" };
-    format!("{uploads} upload{plural} through other nodes would fail without it")
+    format!("{uploads} upload{plural} would fail without it")
 }
 
 /// Waits until the node is drained and no repairs or uploads need it, and returns the last stop check. Once
@@ -147,6 +147,7 @@ fn wait(
     let start = Instant::now();
     // Without `--timeout`, the time spent waiting for uploads does not count against the other waits.
     let mut uploads_seen_after = Duration::ZERO;
+    let mut reasons = Reasons::default();
     loop {
         let answer = client.stop_check(node);
         let drain = answer.as_ref().ok().map(|check| check.drain);
@@ -192,7 +193,9 @@ fn wait(
                 limit.as_secs()
             )));
         }
-        show_progress(&format!("{node} {state}"));
+        let line = format!("{node} {state}");
+        show_progress(&line);
+        reasons.note(matches!(drain, Some(DrainState::Uploading { .. })).then_some(line.as_str()));
         std::thread::sleep(POLL_INTERVAL);
     }
 }

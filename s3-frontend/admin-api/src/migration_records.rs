@@ -16,7 +16,8 @@ pub const DEPLOYMENT_ID_PATH: &str = "/buckets/admin/v1/deployment-id";
 
 /// Marks a request to the source of a migration. A deployment refuses the request with [`OWN_SOURCE_STATUS`] if
 /// the value is the deployment's id, or the id of the remote store of the requested bucket, in 16 hexadecimal
-/// digits. So a migration never takes an answer of its destination for an answer of its source.
+/// digits. So a migration never takes an answer of its destination for an answer of its source. Replication
+/// sends `DEPLOYMENT/BUCKET`, which only that bucket refuses.
 pub const SENDER_HEADER: &str = "x-buckets-sender";
 /// The status 421 Misdirected Request, which even a response to HEAD conveys.
 pub const OWN_SOURCE_STATUS: u16 = 421;

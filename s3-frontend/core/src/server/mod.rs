@@ -28,7 +28,7 @@ mod minio_spelling;
 mod node_admin;
 pub mod op;
 mod options;
-mod own_requests;
+pub mod own_requests;
 mod path_prefix;
 mod plain_http;
 mod plus_signs;

@@ -379,6 +379,7 @@ impl<'a> Replicator<'a> {
             Ok(()) => "it is missing in the configuration of this node".to_owned(),
             Err(error) => error.to_string(),
         })?;
+        let remote = remote.copying(shared, bucket);
         let version = change.version.as_deref().and_then(VersionId::parse);
         Ok(Replicator { shared, bucket, rules, rule, target, key: &change.key, version, remote })
     }

@@ -1,7 +1,9 @@
 //! PutBucketReplication and DeleteBucketReplication.
 
 use crate::replication::stored_targets::StoredTarget;
-use crate::replication::target::{allows_permanent_deletes, configured_target, find_target, source_buckets};
+use crate::replication::target::{
+    allows_permanent_deletes, configured_target, find_target, is_bucket_itself, source_buckets,
+};
 use buckets_admin_api::STATED_RULES_HEADER;
 use buckets_engine::api::Versioning;
 use buckets_policy::Action;
@@ -59,6 +61,12 @@ async fn check_change(
 ) -> S3Result<bool> {
     for target in rules.targets().difference(&earlier.targets()) {
         check_may_use(call, target).await?;
+        if is_bucket_itself(call, target, call.bucket()).await {
+            return Err(Code::InvalidRequest.with_message(format!(
+                "The target {target} is the bucket {} itself. A bucket cannot replicate to itself.",
+                call.bucket()
+            )));
+        }
     }
     if rules.copies_other_objects(earlier) {
         // This bucket's policies do not protect the copies at the target, so the caller must be allowed to

@@ -3,6 +3,7 @@
 use super::copies::VERSIONS_MAX;
 use super::failure::{Failure, FailureKind, RequestOutcome};
 use super::stored_targets::StoredTarget;
+use buckets_admin_api::{OWN_SOURCE_STATUS, SENDER_HEADER};
 use buckets_client_protocol::listing::{EntryKind, Listing};
 use buckets_engine::object::get::BodyStream;
 use buckets_env::{CoreReceiver, Env};
@@ -14,6 +15,7 @@ use buckets_s3_core::protocol::s3::xml::reader::{self, MalformedXml};
 use buckets_s3_core::server::HttpResponse;
 use buckets_s3_core::server::Shared;
 use buckets_s3_core::server::admission::Throttle;
+use buckets_s3_core::server::own_requests::replicating_bucket;
 use buckets_s3_core::server::{HttpClient, HttpRequest, ReplicationTarget};
 use bytes::Bytes;
 use futures::channel::mpsc::{UnboundedSender, unbounded};
@@ -40,6 +42,18 @@ const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Time limit for a whole request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// How long a new rule waits for the target to say whether it is the rule's own bucket.
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(5);
+const IS_OWN_BUCKET: &str =
+    "the target is the replicated bucket itself; remove the rule, or name another target";
+
+/// Whether the target `name` is `bucket` itself, under whatever address. False if the target does not answer.
+pub(crate) async fn is_bucket_itself(shared: &Shared, name: &str, bucket: &str) -> bool {
+    let remote = RemoteObject::for_target(shared, name, "").map(|remote| remote.copying(shared, bucket));
+    let Some(remote) = remote.filter(|remote| remote.sender.is_some()) else { return false };
+    let answer = Box::pin(remote.exchange("HEAD", vec![], vec![], Body::Empty));
+    matches!(shared.env.timeout(IDENTITY_TIMEOUT, answer).await, Some(Err(why)) if why == IS_OWN_BUCKET)
+}
 
 /// Looks up the target `name` in this node's configuration.
 pub(crate) fn configured_target<'a>(shared: &'a Shared, name: &str) -> Option<&'a ReplicationTarget> {
@@ -103,6 +117,8 @@ pub(crate) struct RemoteObject<'a> {
     http: &'a dyn HttpClient,
     key: &'a str,
     answer_bytes_max: usize,
+    /// The value of [`SENDER_HEADER`], if the target could be the bucket that is replicated.
+    sender: Option<String>,
 }
 
 impl<'a> RemoteObject<'a> {
@@ -123,7 +139,21 @@ impl<'a> RemoteObject<'a> {
 
     fn new(shared: &'a Shared, target: Cow<'a, ReplicationTarget>, key: &'a str) -> Option<RemoteObject<'a>> {
         let http = &*shared.options.replication.as_ref()?.http;
-        Some(RemoteObject { env: &shared.env, target, http, key, answer_bytes_max: ANSWER_BYTES_MAX })
+        Some(RemoteObject {
+            env: &shared.env,
+            target,
+            http,
+            key,
+            answer_bytes_max: ANSWER_BYTES_MAX,
+            sender: None,
+        })
+    }
+
+    /// Returns this handle for replicating `bucket`. Its requests fail if they reach `bucket` itself, which the
+    /// target's address may come to mean at any time.
+    pub(super) fn copying(self, shared: &Shared, bucket: &str) -> RemoteObject<'a> {
+        let sender = (self.target.bucket == bucket).then(|| replicating_bucket(shared, bucket));
+        RemoteObject { sender, ..self }
     }
 
     /// Returns this handle with the limit on response length set to `answer_bytes_max`.
@@ -132,7 +162,7 @@ impl<'a> RemoteObject<'a> {
     }
 
     pub(super) fn bucket(&self) -> RemoteObject<'_> {
-        RemoteObject { key: "", target: Cow::Borrowed(&*self.target), ..*self }
+        RemoteObject { key: "", target: Cow::Borrowed(&*self.target), sender: self.sender.clone(), ..*self }
     }
 
     /// Aborts a multipart upload that will not be continued. If that fails, the parts remain for as long as
@@ -302,6 +332,7 @@ impl<'a> RemoteObject<'a> {
         body: Body,
     ) -> Result<HttpResponse, String> {
         let env = self.env;
+        headers.extend(self.sender.clone().map(|sender| (SENDER_HEADER.to_owned(), sender)));
         let url = self.sign(method, &parameters, &mut headers);
         let (blocks, received) = unbounded();
         let (takes, taken) = env.queue(BLOCKS_AHEAD + 1);
@@ -337,7 +368,11 @@ impl<'a> RemoteObject<'a> {
                 env.timeout(ANSWER_TIMEOUT, answer).await.flatten()
             }
         };
-        answer.unwrap_or_else(|| Err("it does not answer".to_owned()))
+        let response = answer.unwrap_or_else(|| Err("it does not answer".to_owned()))?;
+        if response.status == OWN_SOURCE_STATUS && response.header(SENDER_HEADER).is_some() {
+            return Err(IS_OWN_BUCKET.to_owned());
+        }
+        Ok(response)
     }
 
     /// Adds the signature to the headers of a request, and returns its URL.

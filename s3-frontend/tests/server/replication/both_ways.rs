@@ -26,8 +26,12 @@ pub(super) fn add_buckets_and_targets(world: World) -> World {
 }
 
 /// Adds the other side's bucket as the target `backup` of `side`, to be accessed with these keys.
-fn add_target(world: &World, side: usize, (access_key, secret_key): (&str, &str)) {
-    let endpoint = Some(format!("http://{}:9000", world.node(1 - side).ip()));
+fn add_target(world: &World, side: usize, keys: (&str, &str)) {
+    add_target_at(world, side, 1 - side, keys);
+}
+
+fn add_target_at(world: &World, side: usize, target_side: usize, (access_key, secret_key): (&str, &str)) {
+    let endpoint = Some(format!("http://{}:9000", world.node(target_side).ip()));
     let add = ReplicationTargetChange::Add {
         name: "backup".to_owned(),
         location: RemoteLocation { endpoint, bucket: "bucket".to_owned(), ..RemoteLocation::default() },
@@ -61,6 +65,25 @@ pub(super) fn errors(world: &World) -> [u64; 2] {
     let status: Value =
         serde_json::from_slice(&world.get(0, "/bucket?replication-metrics").expect(200).body).unwrap();
     ["lastMinute", "totals"].map(|period| status["failed"][period]["count"].as_u64().unwrap())
+}
+
+#[test]
+fn a_bucket_cannot_replicate_to_itself() {
+    sweep(0..1, |seed| {
+        let world = World::new(seed, 2, 10_000);
+        for bucket in ["/bucket", "/other"] {
+            world.put(0, bucket, "").expect(200);
+            world.put(0, &format!("{bucket}?versioning"), VERSIONED).expect(200);
+        }
+        add_target_at(&world, 0, 0, (ACCESS_KEY, SECRET_KEY));
+        let refused = world.put(0, "/bucket?replication", RULES).expect(400);
+        assert!(refused.text().contains("cannot replicate to itself"), "{}", refused.text());
+        // Another bucket of the deployment may have the same target.
+        world.put(0, "/other?replication", RULES).expect(200);
+        world.put(0, "/other/key", "x").expect(200);
+        world.wait(8000);
+        assert_eq!(world.get(0, "/bucket?versions").expect(200).elements("Key"), ["key"]);
+    });
 }
 
 fn two_deployments(seed: u64) -> World {

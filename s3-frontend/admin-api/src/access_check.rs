@@ -13,6 +13,9 @@ pub struct AccessQuestion {
     /// The user. Empty for unsigned requests. Not needed if `draft` is an identity policy.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub user: String,
+    /// Whether the question is about its sender. `user` and the draft of an identity policy then have no effect.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_sender: bool,
     /// The action, such as `s3:GetObject`.
     pub action: String,
     /// `bucket`, `bucket/folder/` or `bucket/key`; empty for actions on the account.
@@ -38,6 +41,7 @@ pub enum PolicyDraft {
 
 /// The result of simulating one request against the policies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Simulation {
     pub is_allowed: bool,

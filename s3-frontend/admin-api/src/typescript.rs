@@ -109,6 +109,7 @@ fn the_console_has_the_current_types() {
     all.visit::<api::ScrubChanged>();
     all.visit::<api::ServerInfo>();
     all.visit::<api::SharingInfo>();
+    all.visit::<api::Simulation>();
     all.visit::<api::SiteRequest>();
     all.visit::<api::Sites>();
     all.visit::<api::SlowRequest>();

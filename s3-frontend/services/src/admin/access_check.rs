@@ -71,7 +71,7 @@ pub(super) async fn check(
     question: &AccessQuestion,
 ) -> AdminResult<AccessCheck> {
     let user = get_of_account::<User>(&call.access.callers.records(), account, &question.user);
-    if question.draft.is_none() && user.is_some_and(|user| user.is_disabled) {
+    if question.draft.is_none() && !question.is_sender && user.is_some_and(|user| user.is_disabled) {
         let reason = "the user is disabled".to_owned();
         return Ok(AccessCheck { answer: AccessAnswer::No, is_allowed: false, reason, cases: Vec::new() });
     }
@@ -135,7 +135,11 @@ async fn resolve<'a>(
     account: &str,
     question: &'a AccessQuestion,
 ) -> AdminResult<Resolved<'a>> {
-    let caller = caller_of(call, account, question)?.map(Rc::new);
+    let caller = if question.is_sender {
+        call.caller.clone()
+    } else {
+        caller_of(call, account, question)?.map(Rc::new)
+    };
     let unknown =
         || missing(format!("There is no action {}. Write one such as s3:GetObject.", question.action));
     let action = Action::from_name(&question.action).ok_or_else(unknown)?;

@@ -37,7 +37,10 @@ impl QuestionArgs {
         for (key, value) in given {
             conditions.entry(key).or_default().push(value);
         }
-        Ok((AccessQuestion { account, user, action, resource, draft: None, conditions }, client))
+        Ok((
+            AccessQuestion { account, user, is_sender: false, action, resource, draft: None, conditions },
+            client,
+        ))
     }
 }
 

@@ -107,6 +107,10 @@ pub struct SnapshotRange {
     /// Whether a restore only checks the permissions for each change, and changes nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dry_run: bool,
+    /// [`SnapshotChanges::plan`] of the dry run with the same `after`. A restore then covers only the keys of
+    /// that page of the dry run, and reports each change that the dry run has not counted as a failure.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
 }
 
 /// The changes since a snapshot, within one page of about a thousand keys.
@@ -124,6 +128,9 @@ pub struct SnapshotChanges {
     pub kept: Vec<String>,
     /// The value of `after` for the next page; `null` on the last page.
     pub next: Option<String>,
+    /// Only after a dry run: the value of [`SnapshotRange::plan`] that restores what this page has counted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

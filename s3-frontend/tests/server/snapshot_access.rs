@@ -4,7 +4,7 @@
 use crate::access::{account, anonymous, put_policy, user_with};
 use crate::client::Request;
 use crate::fixture::{VERSIONED, with_bucket, with_server};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::time::Duration;
 
 const SNAPSHOTS: &str = "/buckets/admin/v1/buckets/snapshots?bucket=bucket";
@@ -122,6 +122,74 @@ fn whoever_may_list_a_prefix_compares_and_restores_it() {
             assert!(changes.contains("home/key") && !changes.contains("foreign"), "{changes}");
         }
         root.get("/bucket/home/key").await.expect(404);
+    });
+}
+
+#[test]
+fn a_restore_with_plans_deletes_all_that_was_counted_and_nothing_else() {
+    with_bucket(|_, mut root| async move {
+        root.send(take()).await.expect(200);
+        for number in 0..1010 {
+            root.put(&format!("/bucket/{number:04}"), "").await.expect(200);
+        }
+        let restore = |after: &Value, plan: &Value| {
+            json!({ "restore": { "snapshot": "past", "after": after, "dryRun": plan.is_null(), "plan": plan } })
+                .to_string()
+        };
+        let parse = |body: &[u8]| serde_json::from_slice::<Value>(body).unwrap();
+        let null = Value::Null;
+        let first = parse(&root.post(SNAPSHOTS, restore(&null, &null)).await.expect(200).body);
+        let second = parse(&root.post(SNAPSHOTS, restore(&first["next"], &null)).await.expect(200).body);
+        // The first two keys push counted keys out of the first page.
+        let late = ["0000-late", "0500-late", "1005-late"];
+        for key in late {
+            root.put(&format!("/bucket/{key}"), "").await.expect(200);
+        }
+        root.post(SNAPSHOTS, restore(&null, &json!("no plan"))).await.expect(400);
+        let mut refused = Vec::new();
+        for (mut after, plan) in [(Value::Null, &first["plan"]), (first["next"].clone(), &second["plan"])] {
+            loop {
+                let page = parse(&root.post(SNAPSHOTS, restore(&after, plan)).await.expect(200).body);
+                let failed = page["changes"].as_array().unwrap().iter().filter(|one| !one["error"].is_null());
+                refused.extend(failed.map(|one| one["key"].as_str().unwrap().to_owned()));
+                after = page["next"].clone();
+                if after.is_null() {
+                    break;
+                }
+            }
+        }
+        assert_eq!(refused, late);
+        assert_eq!(root.get("/bucket").await.expect(200).elements("Key"), late);
+    });
+}
+
+#[test]
+fn a_restore_with_a_plan_keeps_counted_keys_that_were_written_again() {
+    with_bucket(|_, mut root| async move {
+        for key in ["changed", "changed-late"] {
+            root.put(&format!("/bucket/{key}"), "old").await.expect(200);
+        }
+        root.send(take()).await.expect(200);
+        for key in ["added", "added-late", "changed", "changed-late"] {
+            root.put(&format!("/bucket/{key}"), "counted").await.expect(200);
+        }
+        let dry_run = json!({ "restore": { "snapshot": "past", "dryRun": true } }).to_string();
+        let preview = root.post(SNAPSHOTS, dry_run).await.expect(200);
+        let preview: Value = serde_json::from_slice(&preview.body).unwrap();
+        let late = ["added-late", "changed-late"];
+        for key in late {
+            root.put(&format!("/bucket/{key}"), "written").await.expect(200);
+        }
+        let restore = json!({ "restore": { "snapshot": "past", "plan": preview["plan"] } }).to_string();
+        let page = root.post(SNAPSHOTS, restore).await.expect(200);
+        let page: Value = serde_json::from_slice(&page.body).unwrap();
+        let failed = page["changes"].as_array().unwrap().iter().filter(|one| !one["error"].is_null());
+        assert_eq!(Vec::from_iter(failed.map(|one| one["key"].as_str().unwrap())), late);
+        root.get("/bucket/added").await.expect(404);
+        assert_eq!(root.get("/bucket/changed").await.expect(200).text(), "old");
+        for key in late {
+            assert_eq!(root.get(&format!("/bucket/{key}")).await.expect(200).text(), "written");
+        }
     });
 }
 

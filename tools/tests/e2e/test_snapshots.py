@@ -1,13 +1,15 @@
 """Copies by reference, deduplication, snapshots and forks, through boto3 and bucketsctl."""
 
 import json
+import os
 import re
+import subprocess
 
 import pytest
 from botocore.exceptions import ClientError
 
 from bodies import MIB, assert_same, body, md5
-from bucketsd import REPOSITORY, wait_until
+from bucketsd import BINARIES, REPOSITORY, clean_environment, wait_until
 from conftest import empty_bucket
 from deployment import Deployment
 from errors import refused
@@ -377,3 +379,25 @@ def test_neither_a_restore_nor_a_fork_gets_around_a_block_of_public_access(serve
     assert "BlockPublicAcls" in server.control("snapshot", "restore", source, "public", "--yes").stdout
     ctl("bucket", "fork", source, f"{source}-fork", "--snapshot", "public")
     assert [server.ask(f"/{name}/changed")[0] for name in (source, f"{source}-fork", f"{source}--snapshot-public")] == [403] * 3
+
+
+def test_a_restore_changes_only_what_its_question_has_counted(server, ctl, s3, source):
+    ctl("snapshot", "create", source, "before")
+    change(s3, source)
+    environment = clean_environment() | {"BUCKETS_ROOT_ACCESS_KEY": server.access_key, "BUCKETS_ROOT_SECRET_KEY": server.secret_key}
+    command = [BINARIES / "bucketsctl", "snapshot", "restore", source, "before", "--endpoint", server.endpoint]
+    ours, theirs = os.openpty()
+    with subprocess.Popen(command, stdin=theirs, stdout=subprocess.PIPE, stderr=theirs, env=environment, text=True) as process:
+        os.close(theirs)
+        shown = b""
+        while b"[y/N]" not in shown:
+            shown += os.read(ours, 1000)
+        for key in ("deleted", "folder/late", "folder/same"):
+            s3.put_object(Bucket=source, Key=key, Body=b"late")
+        os.write(ours, b"y\n")
+        result = process.stdout.read()
+    os.close(ours)
+    assert b"2 objects return to their state in snapshot before, and 1 that were added since are deleted" in shown
+    assert process.returncode == 1 and "1 objects restored, 1 deleted" in result and result.count("changed after the preview") == 3
+    assert [key for key in keys(s3, source) if read(s3, source, key) == b"late"] == ["deleted", "folder/late", "folder/same"]
+    assert keys(s3, source)[0] == "changed"

@@ -37,6 +37,7 @@ mod refusal;
 mod remotes;
 mod replication_targets;
 mod requests;
+mod restore_plan;
 mod routes;
 mod secret_keys;
 mod secrets;

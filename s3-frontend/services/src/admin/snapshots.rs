@@ -1,9 +1,11 @@
 //! The part of the admin API for snapshots and deduplication.
 //!
 //! What must hold: a restore changes a key only if the caller may read the object in the snapshot, and may
-//! write or delete the current object.
+//! write or delete the current object. With a [`RestorePlan`], the dry run must also have counted the change,
+//! and the key must still be in the state that the dry run saw.
 
 use super::buckets::changed_bucket;
+use super::restore_plan::{RestorePlan, fingerprint};
 use super::{AdminResult, check_deployment, needs_free_name, read_json};
 use crate::restored_settings::check_restored_settings;
 use crate::sharing;
@@ -13,7 +15,7 @@ use buckets_admin_api::{
 };
 use buckets_engine::api::{
     self, Created, Difference, FeatureChange, ObjectInfo, ObjectLock, PutRequest, REPLICATION_TO,
-    SettingsChange, SnapshotUsage, UploadSettings,
+    SettingsChange, SnapshotUsage, UploadSettings, WriteCondition,
 };
 use buckets_policy::Action;
 use buckets_s3_core::protocol::json::to_json;
@@ -41,6 +43,8 @@ const RESTORED_AT_ONCE: usize = 64;
 /// The timeout for summing up shared bytes. `bucketsctl info` requests these sums, and must not wait for
 /// partitions without a leader.
 const SHARING_TIMEOUT: Duration = Duration::from_secs(1);
+
+const UNCOUNTED: &str = "The key was changed after the preview, so it stays as it is.";
 
 fn missing_bucket() -> S3Error {
     Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME.")
@@ -91,7 +95,13 @@ pub(super) async fn set_deduplication(call: &Call<'_>, body: &mut RequestBody<'_
 
 /// Serves a request about snapshots. Returns the JSON of the response, if it has a body.
 pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> AdminResult<Option<Vec<u8>>> {
-    let request: SnapshotRequest = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    let mut request: SnapshotRequest = read_json(body, SMALL_XML_BYTES_MAX).await?;
+    // The plan is taken out of the request, because a plan is too long for the audit log.
+    let plan = match &mut request {
+        SnapshotRequest::Compare(range) | SnapshotRequest::Restore(range) => range.plan.take(),
+        _ => None,
+    };
+    let plan = plan.as_deref().map(RestorePlan::parse).transpose()?;
     let call = &call.with_newest_caller()?;
     call.note_details(|| json!(request));
     let name = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing_bucket)?;
@@ -145,33 +155,75 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
         }
         SnapshotRequest::Compare(range) => {
             call.notes.only_reads.set(Some(true));
-            Some(to_json(&compare(call, &bucket, range).await?.1))
+            Some(to_json(&compare(call, &bucket, range, plan.as_ref()).await?.1))
         }
         SnapshotRequest::Restore(range) => {
-            let dry_run = range.dry_run;
-            if dry_run {
-                call.notes.only_reads.set(Some(true));
-            }
-            let (epoch, page) = compare(call, &bucket, range).await?;
-            let lines = if dry_run { None } else { ObjectLines::of_changes(call) };
-            let undone = stream::iter(page.changes).map(async |changed| {
-                let error = undo(call, &bucket, epoch, &changed, dry_run).await.err();
-                if let Some(lines) = &lines {
-                    let is_added = changed.change == KeyChange::Added;
-                    let operation = if is_added { Operation::DeleteObject } else { Operation::PutObject };
-                    lines.add(operation, name, &changed.key, None, error.as_ref().map(|error| error.code));
-                }
-                ChangedKey {
-                    error: error.map(|error| format!("{}: {}", error.code.name(), error.message)),
-                    ..changed
-                }
-            });
-            Some(to_json(&SnapshotChanges {
-                changes: undone.buffered(RESTORED_AT_ONCE).collect().await,
-                ..page
-            }))
+            Some(to_json(&restore(call, &bucket, range, plan.as_ref()).await?))
         }
     })
+}
+
+/// Restores one page of keys, or with `dry_run` says what that would do.
+async fn restore(
+    call: &Call<'_>,
+    bucket: &BucketAccess,
+    range: SnapshotRange,
+    plan: Option<&RestorePlan>,
+) -> S3Result<SnapshotChanges> {
+    let dry_run = range.dry_run;
+    if dry_run {
+        call.notes.only_reads.set(Some(true));
+    }
+    let (epoch, page) = compare(call, bucket, range, plan).await?;
+    let lines = if dry_run { None } else { ObjectLines::of_changes(call) };
+    let undone = stream::iter(page.changes).map(async |changed| {
+        let (counted, error) = match restore_key(call, bucket, epoch, &changed, dry_run, plan).await {
+            Ok(counted) => (counted, None),
+            Err(error) => (None, Some(error)),
+        };
+        if let Some(lines) = &lines {
+            let is_added = changed.change == KeyChange::Added;
+            let operation = if is_added { Operation::DeleteObject } else { Operation::PutObject };
+            lines.add(
+                operation,
+                &bucket.info.name,
+                &changed.key,
+                None,
+                error.as_ref().map(|error| error.code),
+            );
+        }
+        let error = error.map(|error| format!("{}: {}", error.code.name(), error.message));
+        (ChangedKey { error, ..changed }, counted)
+    });
+    let undone: Vec<(ChangedKey, Option<u64>)> = undone.buffered(RESTORED_AT_ONCE).collect().await;
+    let counted = undone.iter().filter_map(|(_, counted)| *counted);
+    let text = dry_run.then(|| RestorePlan::text_of(counted, page.next.as_deref()));
+    let changes = undone.into_iter().map(|(changed, _)| changed).collect();
+    Ok(SnapshotChanges { changes, plan: text, ..page })
+}
+
+/// Restores one key, unless `plan` has not counted the key in its current state. Returns the change's
+/// [`fingerprint`], which only a dry run and a restore with a plan need.
+async fn restore_key(
+    call: &Call<'_>,
+    bucket: &BucketAccess,
+    epoch: u64,
+    changed: &ChangedKey,
+    dry_run: bool,
+    plan: Option<&RestorePlan>,
+) -> S3Result<Option<u64>> {
+    if !dry_run && plan.is_none() {
+        return undo(call, bucket, epoch, changed, false, WriteCondition::Always).await.map(|()| None);
+    }
+    let subject = Subject { bucket: &bucket.info.name, key: &changed.key, version: None, is_new: false };
+    let current = call.existing_object(bucket, subject).await?.map(|object| object.seen);
+    let found = fingerprint(epoch, changed, current);
+    let is_counted = plan.is_none_or(|plan| plan.has_counted(found));
+    // The condition protects a write that arrives between this look at the key and the change.
+    let condition = current.map_or(WriteCondition::IfAbsent, WriteCondition::IfUnchanged);
+    // An uncounted change is still checked, because a missing permission may be why it was not counted.
+    undo(call, bucket, epoch, changed, dry_run || !is_counted, condition).await?;
+    if is_counted { Ok(Some(found)) } else { Err(Code::PreconditionFailed.with_message(UNCOUNTED)) }
 }
 
 /// Fails if a policy keeps the caller from removing one of the bucket's scheduled snapshots.
@@ -202,6 +254,7 @@ async fn compare(
     call: &Call<'_>,
     bucket: &BucketAccess,
     range: SnapshotRange,
+    plan: Option<&RestorePlan>,
 ) -> S3Result<(u64, SnapshotChanges)> {
     let store = call.store.only(bucket.info.id);
     let name = bucket.info.name.as_str();
@@ -214,13 +267,17 @@ async fn compare(
     in_snapshot.may_list_key(listed).await?;
     let page = store.differences((name, epoch), &range.prefix, range.after, is_restored).await?;
     let selection = KeySelection::new(&range.prefix, range.is_path);
+    let is_selected = |key: &str| selection.contains(key) && plan.is_none_or(|plan| plan.covers(key));
+    let continues_after =
+        |key: &str| selection.continues_after(key) && plan.is_none_or(|plan| plan.continues_after(key));
     let mut found = SnapshotChanges {
         changes: Vec::new(),
-        unchanged: page.unchanged.iter().filter(|key| selection.contains(key)).count() as u64,
+        unchanged: page.unchanged.iter().filter(|key| is_selected(key)).count() as u64,
         kept: Vec::new(),
-        next: page.next.filter(|next| selection.continues_after(next)),
+        next: page.next.filter(|next| continues_after(next)),
+        plan: None,
     };
-    for (key, difference) in page.keys.into_iter().filter(|(key, _)| selection.contains(key)) {
+    for (key, difference) in page.keys.into_iter().filter(|(key, _)| is_selected(key)) {
         let change = match difference {
             Difference::Added if range.keep_added => {
                 found.kept.push(key);
@@ -243,16 +300,18 @@ async fn undo(
     epoch: u64,
     changed: &ChangedKey,
     dry_run: bool,
+    condition: WriteCondition,
 ) -> S3Result<()> {
     let name = bucket.info.name.as_str();
     let key = changed.key.as_str();
     let sender = call.as_caller().only(bucket.info.id);
     if changed.change == KeyChange::Added {
-        if dry_run {
+        // With `IfAbsent`, the added object has been deleted since the comparison.
+        if dry_run || condition == WriteCondition::IfAbsent {
             let delete = InnerRequest::new(Operation::DeleteObject, Resource::Object { bucket: name, key });
             return sender.request(delete.only_reading(true), async |_| Ok(())).await;
         }
-        return sender.delete(name, key).await;
+        return sender.delete_if(name, key, condition).await;
     }
     let snapshot = call.store.only(bucket.info.id).at(Some(epoch));
     let source = if dry_run { None } else { Some(snapshot.open_to_copy(name, key, None).await?) };
@@ -271,6 +330,9 @@ async fn undo(
         check_restore(put, bucket, epoch, &object).await?;
         let Some(source) = source else { return Ok(()) };
         let mut request = PutRequest { headers, ..new_object(put, Created::Copy, Some(size)).await? };
+        if condition != WriteCondition::Always {
+            request.condition = condition;
+        }
         request.headers.retain(|(name, _)| is_restored(name));
         add_targets(put, &mut request.headers).await;
         Ok(put.allowed_store()?.restore(request, source).await.map(drop)?)

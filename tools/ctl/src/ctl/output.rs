@@ -28,6 +28,11 @@ pub(super) struct Consent {
 }
 
 impl Consent {
+    /// Whether `--yes` was given.
+    pub(super) fn is_given(&self) -> bool {
+        self.yes
+    }
+
     /// Asks the user for confirmation, unless `--yes` was given. `consequence` is a sentence that describes
     /// the irreversible change.
     pub(super) fn ask(&self, consequence: &str) -> Result<(), CtlError> {

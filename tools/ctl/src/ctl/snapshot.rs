@@ -355,6 +355,30 @@ fn write_plan(out: &mut dyn Write, bucket: &str, page: &SnapshotChanges) -> std:
     planned.try_for_each(|(change, key)| selection::write_planned(out, change, &format!("{bucket}/{key}")))
 }
 
+/// Counts in a dry run what a restore of `range` would change. Also returns, for each page, the request that
+/// changes nothing but what was counted.
+fn preview(
+    client: &AdminClient,
+    bucket: &str,
+    range: &SnapshotRange,
+) -> Result<(Restored, Vec<SnapshotRange>), CtlError> {
+    let mut sum = Restored::default();
+    let mut ranges = Vec::new();
+    let mut after = None;
+    let dry_run = SnapshotRange { dry_run: true, ..range.clone() };
+    let ended = for_each_page(client, (bucket, dry_run), SnapshotRequest::Restore, |mut page| {
+        let too_old = "the node is too old to restore only what was counted; upgrade it, or add --yes";
+        let plan = page.plan.take().ok_or_else(|| CtlError::Other(too_old.to_owned()))?;
+        let after = std::mem::replace(&mut after, page.next.clone());
+        ranges.push(SnapshotRange { after, plan: Some(plan), ..range.clone() });
+        sum.add(page);
+        show_progress(&format!("{} changes counted", sum.restored + sum.deleted));
+        Ok(())
+    });
+    show_progress("");
+    ended.map(|()| (sum, ranges))
+}
+
 fn restore(
     args: RangeArgs,
     keep_added: bool,
@@ -366,16 +390,20 @@ fn restore(
     let RangeArgs { objects: Place { bucket, .. }, snapshot, server, .. } = args;
     let selected = selection::describe(&bucket, &keys);
     let client = server.connect()?;
-    if !dry_run {
-        let deleted = if keep_added { "" } else { ", and those that were added are deleted" };
+    let range = SnapshotRange { keep_added, dry_run, ..range };
+    let ranges = if dry_run || consent.is_given() {
+        vec![range]
+    } else {
+        let (Restored { restored, deleted, .. }, ranges) = preview(&client, &bucket, &range)?;
         consent.ask(&format!(
-            "Objects in {selected} that have changed since snapshot {snapshot} are replaced{deleted}."
+            "In {selected}, {restored} objects return to their state in snapshot {snapshot}, and {deleted} that were \
+             added since are deleted."
         ))?;
-    }
+        ranges
+    };
     let would = if dry_run { "would be " } else { "" };
     let mut sum = Restored::default();
-    let range = SnapshotRange { keep_added, dry_run, ..range };
-    let ended = for_each_page(&client, (&bucket, range), SnapshotRequest::Restore, |page| {
+    let mut take = |page: SnapshotChanges| -> Result<(), CtlError> {
         if dry_run && !out.is_json {
             write_plan(out, &bucket, &page)?;
         }
@@ -388,7 +416,10 @@ fn restore(
             at.escape_debug()
         ));
         Ok(())
-    });
+    };
+    let ended = ranges
+        .into_iter()
+        .try_for_each(|range| for_each_page(&client, (&bucket, range), SnapshotRequest::Restore, &mut take));
     show_progress("");
     ended.map_err(|error| match sum.restored + sum.deleted {
         done if done > 0 && !dry_run => CtlError::Other(format!(

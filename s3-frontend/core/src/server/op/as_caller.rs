@@ -29,7 +29,7 @@ use crate::server::quota::check_quota;
 use crate::server::response::RequestContext;
 use buckets_engine::api::{
     BodySource, Created, Deletion, ListPage, ListRequest, ListUploadsRequest, ObjectInfo, PutOutcome,
-    UploadsPage,
+    UploadsPage, WriteCondition,
 };
 use buckets_engine::object::get::ObjectReader;
 use buckets_engine::timings::Timings;
@@ -318,8 +318,14 @@ impl<'a> AsCaller<'a> {
 
     /// Performs a DeleteObject without a version id.
     pub async fn delete(&self, bucket: &str, key: &str) -> S3Result<()> {
+        self.delete_if(bucket, key, WriteCondition::Always).await
+    }
+
+    /// Like [`AsCaller::delete`], but fails unless `condition` holds.
+    pub async fn delete_if(&self, bucket: &str, key: &str, condition: WriteCondition) -> S3Result<()> {
         let delete = async |call: &Call<'_>| {
-            let deletion = Deletion { key: key.to_owned(), ..Deletion::default() };
+            let condition = condition.clone();
+            let deletion = Deletion { key: key.to_owned(), condition, ..Deletion::default() };
             let deleted = call.allowed_store()?.delete_many(bucket, vec![deletion], requester(call)).await;
             Ok(deleted.into_iter().try_for_each(|deleted| deleted.map(drop))?)
         };

@@ -191,6 +191,12 @@ pub trait Remotes: Debug + Send + Sync {
         false
     }
 
+    /// Whether the migration source at this [`RemoteAccess::address`] may have given an intact object from
+    /// `modified_unix_ms` an ETag with these bytes that is not the MD5 of the object.
+    fn may_have_false_etag(&self, _address: &str, _etag: &[u8], _modified_unix_ms: u64) -> bool {
+        false
+    }
+
     /// Like [`RemoteRequest::Delete`], but for a tier. It also deletes the versions of the key that the store
     /// keeps.
     fn erase(&self, tier: RemoteId, access: RemoteAccess, key: String, answer: RemoteAnswer) {

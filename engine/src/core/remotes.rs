@@ -189,6 +189,12 @@ impl Remote {
         core.remotes.client.as_ref().is_some_and(|client| client.is_s3(&self.record.address))
     }
 
+    /// See [`Remotes::may_have_false_etag`].
+    pub(crate) fn may_have_false_etag(&self, core: &Core, etag: &[u8], modified_unix_ms: u64) -> bool {
+        let client = core.remotes.client.as_ref();
+        client.is_some_and(|client| client.may_have_false_etag(&self.record.address, etag, modified_unix_ms))
+    }
+
     pub(crate) fn unavailable(&self, why: &str) -> ObjectError {
         ObjectError::Unavailable(format!("{self}: {why}"))
     }

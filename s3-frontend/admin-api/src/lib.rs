@@ -114,6 +114,7 @@ mod disks;
 mod encryption_keys;
 mod error;
 mod event_targets;
+mod false_etags;
 mod folder_usage;
 mod identity;
 mod info;
@@ -175,6 +176,7 @@ pub use encryption_keys::{
 };
 pub use error::AdminError;
 pub use event_targets::{EVENT_TARGETS_PATH, EventTarget};
+pub use false_etags::FalseETags;
 pub use folder_usage::{
     FOLDER_USAGE_PATH, FolderContents, FolderUsage, FolderUsageRequest, SubfolderUsage, TOP_SUBFOLDERS_MAX,
 };

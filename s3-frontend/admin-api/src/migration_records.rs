@@ -1,5 +1,6 @@
 //! What a deployment records about the migrations into it, whichever way they copy.
 
+use crate::false_etags::FalseETags;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -45,6 +46,10 @@ pub struct SourceIdentity {
     /// The URLs of the store, or the paths of its folders.
     #[serde(default)]
     pub addresses: Vec<String>,
+    /// The ETags of the store that a running live migration may take for false. It takes none by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(skip))]
+    pub false_etags: Option<FalseETags>,
 }
 
 impl SourceIdentity {
@@ -63,6 +68,7 @@ impl SourceIdentity {
             deployment: self.deployment.or_else(|| former.deployment.clone()),
             bucket_created: self.bucket_created.or_else(|| former.bucket_created.clone()),
             addresses: self.addresses,
+            false_etags: self.false_etags,
         }
     }
 
@@ -133,7 +139,12 @@ mod tests {
             let mut words = text.split(' ').map(|word| (word != "-").then(|| word.to_owned()));
             let deployment = words.next().unwrap();
             let bucket_created = words.next().unwrap();
-            SourceIdentity { deployment, bucket_created, addresses: words.flatten().collect() }
+            SourceIdentity {
+                deployment,
+                bucket_created,
+                addresses: words.flatten().collect(),
+                false_etags: None,
+            }
         };
         for (one, other, is_same) in [
             ("a monday x", "a friday y", true),

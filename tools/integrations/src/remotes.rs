@@ -119,6 +119,12 @@ impl Remotes for RemoteClients {
         RemoteLocation::from_address(address).is_some_and(|location| location.service == RemoteService::S3)
     }
 
+    fn may_have_false_etag(&self, address: &str, etag: &[u8], modified_unix_ms: u64) -> bool {
+        RemoteLocation::source_in(address)
+            .false_etags
+            .is_some_and(|kinds| kinds.include(etag, modified_unix_ms))
+    }
+
     fn erase(&self, tier: RemoteId, access: RemoteAccess, key: String, answer: RemoteAnswer) {
         let clients = self.clients.clone();
         let unfreed = self.unfreed.clone();

@@ -7,17 +7,19 @@ import hashlib
 import json
 import os
 import re
+import threading
+import time
 import types
 
 import pytest
 
-from bucketsd import run
+from bucketsd import run, wait_until
 from other_stores import run_minio
 from programs import program
 from relay import Relay, error
 from server_command import Server
 from test_compare import compare
-from test_live_migration import body_of, migrate, wait_for_job
+from test_live_migration import body_of, jobs, migrate, wait_for_job
 from test_migrate import FAR, upload_in_parts
 from test_migrate_disks import client_of
 from test_migrate_last_writes import tag
@@ -25,8 +27,13 @@ from test_migrate_last_writes import tag
 
 @pytest.fixture(scope="module")
 def sides(tmp_path_factory):
-    with run_minio(program("minio"), tmp_path_factory.mktemp("minio")) as (url, _), Server("data") as node:
-        yield types.SimpleNamespace(url=url, node=node.start(), theirs=client_of(url), ours=node.client())
+    """The MinIO at `random` makes up the ETags of uploads without Content-MD5."""
+    with (
+        run_minio(program("minio"), tmp_path_factory.mktemp("minio")) as (url, _),
+        run_minio(program("minio"), tmp_path_factory.mktemp("random"), flags=["--no-compat"]) as (random, _),
+        Server("data") as node,
+    ):
+        yield types.SimpleNamespace(url=url, random=random, node=node.start(), theirs=client_of(url), ours=node.client())
 
 
 class Editing(Relay):
@@ -159,28 +166,28 @@ def put_without_md5(client, bucket, bodies):
 BODIES = {"empty": b"", "small": b"small", "large": os.urandom(400_000)}
 
 
-@pytest.mark.parametrize("way", ["copy", "live"])
+@pytest.mark.parametrize("way", ["copy", pytest.param("live", marks=pytest.mark.long)])
 def test_bodies_with_random_etags_are_read_twice_and_counted(sides, way):
     bucket = f"random-{way}"
-    put_without_md5(client_of(sides.url), bucket, BODIES)
+    put_without_md5(client_of(sides.random), bucket, BODIES)
     if way == "live":
         before = sides.node.metric("buckets_migrated_false_etags_total")
         for flags in ([], ["--finish"]):
-            migrate(sides.node, sides.url, "--bucket", bucket, "--live", *flags)
+            migrate(sides.node, sides.random, "--bucket", bucket, "--live", *flags)
         assert sides.node.metric("buckets_migrated_false_etags_total") == before + 2
     else:
         for flags in (["--dry-run"], ["--finish"]):
-            summary = json.loads(migrate(sides.node, sides.url, "--bucket", bucket, "--json", *flags).stdout)
+            summary = json.loads(migrate(sides.node, sides.random, "--bucket", bucket, "--json", *flags).stdout)
             assert summary["falseEtags"] == 3
         assert summary["compared"]["uncheckedBodies"] == 3
     assert {key: body_of(sides.ours, bucket, key) for key in BODIES} == BODIES
 
 
-@pytest.mark.parametrize("way", ["copy", "live"])
+@pytest.mark.parametrize("way", ["copy", pytest.param("live", marks=pytest.mark.long)])
 def test_a_body_with_a_random_etag_that_is_damaged_on_its_way_is_not_kept(sides, way):
     bucket, live, needle = f"flipped-{way}", ["--live"] if way == "live" else [], os.urandom(8)
     body = os.urandom(300_000) + needle * 8
-    put_without_md5(client_of(sides.url), bucket, {"k": body})
+    put_without_md5(client_of(sides.random), bucket, {"k": body})
     # The first two reads are damaged in different places.
 
     class Twice(Relay):
@@ -193,18 +200,105 @@ def test_a_body_with_a_random_etag_that_is_damaged_on_its_way_is_not_kept(sides,
                 answer = answer[:-1] + bytes([answer[-1] ^ len(self.reads)])
             return status, headers, answer
 
-    with Twice.before(sides.url) as url:
+    with Twice.before(sides.random) as url:
         migrate(sides.node, url, "--bucket", bucket, *live, status=0 if live else 1)
         migrate(sides.node, url, "--bucket", bucket, "--finish", *live)
     assert len(Twice.reads) == 2 and body_of(sides.ours, bucket, "k") == body
 
 
-def test_open_uploads_are_named_before_the_switch(sides):
+class Rotten(Relay):
+    """Changes the same bit of each body in every read, and edits what the server says about itself."""
+
+    edits = ()
+
+    def respond(self, body):
+        status, headers, body = super().respond(body)
+        if self.path.startswith("/minio/admin/v3/info"):
+            for pattern, replacement in self.edits:
+                body = re.sub(pattern, replacement, body)
+            headers["content-length"] = str(len(body))
+        elif "inspect-data" in self.path and self.edits == FS_MODE:
+            return error(400, "XMinioAdminVersionMismatch")
+        return status, headers, body.replace(b"intact", b"intacu")
+
+
+FS_MODE = [(rb'"Erasure"', b'"FS"')]
+
+
+def test_a_rotten_body_is_told_from_a_false_etag(sides):
+    """The MD5 of `intact` does not have the form of a UUID, but a random ETag does."""
+    sides.theirs.create_bucket(Bucket="rotten")
+    sides.theirs.put_object(Bucket="rotten", Key="k", Body=b"intact")
+    put_without_md5(client_of(sides.random), "unchecked", {"k": b"intact"})
+    with Rotten.before(sides.url) as url:
+        for flags in (["--dry-run"], ["--finish"]):
+            assert "--accept-etag-mismatch" in migrate(sides.node, url, "--bucket", "rotten", *flags, status=1).stderr
+    with Rotten.before(sides.url, edits=[(rb'"version":"2025', b'"version":"2020')]) as url:
+        assert json.loads(migrate(sides.node, url, "--bucket", "rotten", "--dry-run", "--json").stdout)["falseEtags"] == 1
+    with Rotten.before(sides.random, edits=FS_MODE) as url:
+        assert "--accept-etag-mismatch" in migrate(sides.node, url, "--bucket", "unchecked", "--finish", status=1).stderr
+        assert not any(sides.ours.list_objects_v2(Bucket=bucket)["KeyCount"] for bucket in ("rotten", "unchecked"))
+        said = migrate(sides.node, url, "--bucket", "unchecked", "--finish", "--accept-etag-mismatch").stdout
+    assert "read 1 versions twice" in said and body_of(sides.ours, "unchecked", "k") == b"intacu"
+
+
+@pytest.mark.long
+def test_a_live_migration_keeps_a_rotten_body_only_on_request(sides):
+    sides.theirs.create_bucket(Bucket="rotten-live")
+    sides.theirs.put_object(Bucket="rotten-live", Key="k", Body=b"intact")
+    live = ["--bucket", "rotten-live", "--live"]
+    with Rotten.before(sides.url, edits=FS_MODE) as url:
+        migrate(sides.node, url, *live)
+        wait_until(lambda: "--accept-etag-mismatch" in sides.node.control("worker", "list").stdout, 60)
+        assert "instead of --finish" in migrate(sides.node, url, *live, "--accept-etag-mismatch", "--finish", status=1).stderr
+        for flags in ([], ["--finish"]):
+            migrate(sides.node, url, *live, "--accept-etag-mismatch", *flags)
+    assert body_of(sides.ours, "rotten-live", "k") == b"intacu"
+
+
+@pytest.mark.long
+def test_a_live_migration_neither_begins_nor_ends_while_uploads_are_open(sides):
+    def begin(key):
+        return {"Bucket": "busy", "Key": key, "UploadId": sides.theirs.create_multipart_upload(Bucket="busy", Key=key)["UploadId"]}
+
+    def run_live(*flags, status=0):
+        return migrate(sides.node, sides.url, "--bucket", "busy", "--live", *flags, status=status)
+
     sides.theirs.create_bucket(Bucket="busy")
-    sides.theirs.create_multipart_upload(Bucket="busy", Key="dump")
-    begun = migrate(sides.node, sides.url, "--bucket", "busy", "--live", "--paused")
-    assert "are open at the source, and cannot continue here: dump" in begun.stderr
-    assert begun.stdout.index("multipart uploads") < begun.stdout.index("now point the applications")
+    upload = begin("dump")
+    refused = run_live(status=1)
+    assert "cannot continue here: dump" in refused.stderr and "--break-open-uploads" in refused.stderr
+    assert "now point" not in refused.stdout and "busy" not in jobs(sides.node)
+    assert "now point" in run_live("--break-open-uploads").stdout
+    assert "its migration goes on" in run_live("--finish", status=1).stderr
+    part = {"PartNumber": 1, "ETag": sides.theirs.upload_part(**upload, PartNumber=1, Body=b"late")["ETag"]}
+    sides.theirs.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    run_live("--finish")
+    assert body_of(sides.ours, "busy", "dump") == b"late"
+
+
+@pytest.mark.long
+def test_the_end_of_a_live_migration_waits_for_the_uploads_of_the_mirror(sides):
+    is_held, is_listed = threading.Event(), threading.Event()
+
+    class Slow(Relay):
+        def respond(self, body):
+            if self.command == "PUT" and self.query().get("partNumber") == "1":
+                is_held.set()
+                is_listed.wait(60)
+                time.sleep(7)
+            elif self.command == "GET" and "uploads" in self.query() and is_held.is_set():
+                is_listed.set()
+            return super().respond(body)
+
+    sides.theirs.create_bucket(Bucket="mirrored")
+    live = ["--bucket", "mirrored", "--live", "--mirror"]
+    with Slow.before(sides.url) as url:
+        migrate(sides.node, url, *live)
+        upload_in_parts(sides.ours, "mirrored", "parts")
+        assert is_held.wait(60)
+        migrate(sides.node, url, *live, "--finish")
+    assert is_listed.is_set() and body_of(sides.theirs, "mirrored", "parts") == body_of(sides.ours, "mirrored", "parts")
 
 
 @pytest.mark.long

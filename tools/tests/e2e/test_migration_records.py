@@ -264,6 +264,7 @@ def test_migrations_of_an_earlier_release_can_finish_but_no_new_one_begins(minio
         assert "--reopen" in migrate(node, url, *copied, status=1).stderr
         migrate(node, url, *copied, "--reopen")
         assert body_of(ours, "old-copied", "b") == b"first"
+        assert "bucketsctl upgrade finish" in migrate(node, url, *served, "--live", "--accept-etag-mismatch", status=1).stderr
         migrate(node, url, *served, "--live")
         migrate(node, url, *served, "--live", "--finish")
         assert "migrations" not in node.info()

@@ -93,7 +93,7 @@ pub(super) async fn answer(call: &Call<'_>, body: &mut RequestBody<'_>) -> Admin
             }
             let present = migrated_bucket(call, &bucket).await?;
             let address = address_to_store(call, &present.info, &location, source, replace_source)?;
-            let source = RemoteLocation::source_in(&address);
+            let source = SourceIdentity { false_etags: None, ..RemoteLocation::source_in(&address) };
             let access = RemoteAccess { address, keys: keys.to_text() };
             // Mirroring stays on even if a repeated request omits it. Otherwise a forgotten option would
             // leave the source server out of date, and the operator could no longer switch back to that

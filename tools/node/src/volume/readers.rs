@@ -108,6 +108,10 @@ impl Remotes for Readers {
         self.others.is_s3(address)
     }
 
+    fn may_have_false_etag(&self, address: &str, etag: &[u8], modified_unix_ms: u64) -> bool {
+        self.others.may_have_false_etag(address, etag, modified_unix_ms)
+    }
+
     fn erase(&self, tier: RemoteId, access: RemoteAccess, key: String, reply: RemoteAnswer) {
         self.others.erase(tier, access, key, reply);
     }

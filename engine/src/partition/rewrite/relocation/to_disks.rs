@@ -1,7 +1,8 @@
 //! Writes the misplaced parts of a record to the disks of a storage class.
 //!
 //! What must hold: bytes from the source server of a migration are committed only if they match the object's
-//! ETag, or if two reads have returned the same bytes. A source volume verifies its own bytes.
+//! ETag, or if that ETag may be no MD5 of them and two reads have returned the same bytes. A source volume
+//! verifies its own bytes.
 
 use super::examine::Misplaced;
 use super::pieces::{self, Piece, Pieces, PiecesStream, Source};
@@ -44,6 +45,8 @@ const SPREAD_BYTES: u64 = 128 << 20;
 /// The size of the largest multipart body that is fetched from a source server in one batch, and so read only
 /// once.
 const ONE_BATCH_BYTES_MAX: u64 = 1 << 30;
+/// The fault of a body that was damaged on its way from the source server.
+const UNSTEADY: &str = "differs between two reads";
 
 /// How the bytes of a piece are checked while they are written.
 #[derive(Clone, Copy)]
@@ -52,8 +55,7 @@ enum Check {
     ByReader,
     /// The bytes must have this MD5.
     Md5([u8; 16]),
-    /// The bytes must have this MD5 from an ETag, or else the MD5 of a second read. An ETag can look like an MD5
-    /// without being one, as those of MinIO with `--no-compat` do.
+    /// The bytes must have this MD5 from an ETag. If the ETag may be false, the MD5 of a second read suffices.
     ETag([u8; 16]),
     /// The MD5 of the bytes is returned, and the caller checks it.
     ByCaller,
@@ -76,6 +78,14 @@ async fn check_of(core: &Rc<Core>, piece: &Piece) -> Result<Check, Refusal> {
         Some((etag, true)) => Ok(Check::ETag(etag.digest)),
         Some((_, false)) => read_md5(core, piece).await.map(Check::Md5),
     }
+}
+
+/// Returns whether the source server of `piece` may have made up the ETag with the bytes `etag`.
+fn may_be_false(core: &Core, body: &Misplaced, piece: &Piece, etag: &[u8]) -> bool {
+    let Source::Stored(Located::Remote(part), _) = &piece.source else { return false };
+    let known = core.known_remotes();
+    let source = known.stores.get(&part.remote);
+    source.is_some_and(|source| source.may_have_false_etag(core, etag, body.manifest.modified_unix_ms))
 }
 
 async fn read_md5(core: &Rc<Core>, piece: &Piece) -> Result<[u8; 16], Refusal> {
@@ -335,24 +345,29 @@ async fn write(
             digest.finish(None, None).ok().map(|digests| digests.etag.digest)
         }
     };
-    let is_intact = match check {
-        Check::ByReader | Check::ByCaller => Ok(true),
-        Check::ETag(stated) if md5 != Some(stated) => {
-            drop(source);
-            let is_same = Box::pin(read_md5(core, piece)).await.map(|again| md5 == Some(again));
-            count(&core.counters.migrated_false_etags, u64::from(matches!(is_same, Ok(true))));
-            is_same
+    drop(source);
+    let fault = match check {
+        Check::ByReader | Check::ByCaller => Ok(None),
+        Check::Md5(expected) | Check::ETag(expected) if md5 == Some(expected) => Ok(None),
+        Check::Md5(_) => Ok(Some(UNSTEADY)),
+        Check::ETag(stated) if may_be_false(core, body, piece, &stated) => {
+            let again = Box::pin(read_md5(core, piece)).await;
+            let fault = again.map(|again| (md5 != Some(again)).then_some(UNSTEADY));
+            count(&core.counters.migrated_false_etags, u64::from(matches!(fault, Ok(None))));
+            fault
         }
-        Check::Md5(expected) | Check::ETag(expected) => Ok(md5 == Some(expected)),
+        Check::ETag(_) => Ok(Some(
+            "does not match its ETag, and may be damaged; to keep such bodies, run `bucketsctl migrate` \
+             again with --live and --accept-etag-mismatch",
+        )),
     };
-    if !matches!(is_intact, Ok(true)) {
+    if !matches!(fault, Ok(None)) {
         drop_part(core, &written).await;
-        is_intact?;
+    }
+    if let Some(fault) = fault? {
         let key = body.owner.key.escape_debug();
-        return Err(ObjectError::Unavailable(format!(
-            "the former server has sent a body for {key} that differs between two reads"
-        ))
-        .into());
+        let why = format!("the former server has sent a body for {key} that {fault}");
+        return Err(ObjectError::Unavailable(why).into());
     }
     let copy = Part {
         encrypted_as: written.encrypted_as.or(piece.extent.encrypted_as),

@@ -104,6 +104,14 @@ pub(super) struct TaskArgs {
     /// copied nor reported. The search needs MinIO's right admin:InspectData
     #[arg(long, conflicts_with = "from_disks")]
     pub(super) lose_unlisted_keys: bool,
+    /// Also copy the bodies that do not match their ETags although nothing shows that these ETags are false. Such
+    /// a body may be damaged at the source
+    #[arg(long, conflicts_with = "from_disks")]
+    pub(super) accept_etag_mismatch: bool,
+    /// Begin or finish a live migration although multipart uploads are open at the source. Their clients get
+    /// NoSuchUpload from this deployment, and have to upload again
+    #[arg(long, conflicts_with = "from_disks")]
+    pub(super) break_open_uploads: bool,
     /// Migrate buckets again whose migration was finished, as after a rehearsal. Objects that were deleted here
     /// come back
     #[arg(long)]

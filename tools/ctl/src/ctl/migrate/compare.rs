@@ -145,7 +145,9 @@ pub(super) fn is_unchecked(original: &Version, copy: &Version) -> bool {
     let encryption = original.attributes.as_ref().and_then(|attributes| attributes.encryption.as_deref());
     // MinIO's ETag of an encrypted object is the MD5 of its body only with SSE-S3, and only for a single part.
     let is_of_ciphertext = encryption.is_some_and(|method| method != "AES256" || !parts.is_empty());
-    original.etag != copy.etag || !is_md5 || is_of_ciphertext
+    // FS mode gives the same ETag to all files that were put into its folders by hand.
+    let is_placeholder = digest.bytes().all(|byte| byte == b'0');
+    original.etag != copy.etag || !is_md5 || is_placeholder || is_of_ciphertext
 }
 
 /// Truncates a timestamp from a listing to whole seconds.

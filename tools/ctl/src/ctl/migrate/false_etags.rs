@@ -1,22 +1,36 @@
 //! Copies the bodies whose ETags look like an MD5, but are not the MD5 of the body.
 //!
 //! MinIO with `--no-compat` makes up random ETags. Until February 2021, the ETag of a compressed object was the MD5
-//! of the compressed stream. Nothing in a response tells such an ETag from a true one.
+//! of the compressed stream.
 //!
-//! What must hold: a body that does not match its ETag is kept only if two reads yield the same MD5. On MinIO's
-//! drives, where two reads would see the same damage, the checksums of the stored form must confirm the body, too.
+//! What must hold: a body that does not match its ETag is kept only if two reads yield the same MD5, and if there is
+//! evidence against damage at the source, which both reads would see. For a server, [`FalseETags`] has the rule. On
+//! MinIO's drives, the checksums of the stored form must confirm the body.
 
 use super::Migration;
 use super::copy::{Links, Original, stated_md5};
 use super::drive_reader::unreadable;
 use super::source::Reader;
 use crate::ctl::listing::Version;
+use buckets_admin_api::FalseETags;
 use buckets_client::{AdminClientError, BodyBlocks, Response};
 use buckets_engine::api::ChecksumAlgorithm;
 use buckets_engine::digest::ChecksumHasher;
+use buckets_text::date::parse_rfc3339;
 use std::sync::atomic::Ordering;
 
+const UNEXPLAINED: &str =
+    "it may be damaged at the source; replace it there, or copy it as it is with --accept-etag-mismatch";
+
 impl<'a> Migration<'a> {
+    /// Returns the ETags of the source server that may be false.
+    pub(super) fn false_etags(&self) -> Result<Option<FalseETags>, AdminClientError> {
+        if self.accepts_etag_mismatch {
+            return Ok(Some(FalseETags::All));
+        }
+        Ok(self.server_identity(self.source.server()?)?.false_etags)
+    }
+
     /// Copies a body in one request, which the destination checks against the ETag or against an earlier read.
     pub(super) fn copy_checked(
         &self,
@@ -40,7 +54,7 @@ impl<'a> Migration<'a> {
     }
 
     /// Reads the body that `source` has opened with the response `found`. Returns the body's MD5 if the ETag states
-    /// another MD5.
+    /// another MD5, and fails if the body may then be damaged.
     pub(super) fn md5_unless_etag(
         &self,
         source: &mut Reader<'_>,
@@ -48,12 +62,20 @@ impl<'a> Migration<'a> {
         found: &Response,
     ) -> Result<Option<Vec<u8>>, AdminClientError> {
         let md5 = self.read_md5(source)?;
-        if stated_md5(found).is_none_or(|stated| stated == md5) {
-            return Ok(None);
+        let Some(stated) = stated_md5(found).filter(|stated| *stated != md5) else { return Ok(None) };
+        let doubt = match source {
+            Reader::Drives(_) => source.check_stored_form(version).err().map(|why| why.to_string()),
+            Reader::Server(..) => {
+                let modified = parse_rfc3339(&version.last_modified).unwrap_or(0).max(0).cast_unsigned();
+                let is_false = self.false_etags()?.is_some_and(|kinds| kinds.include(&stated, modified));
+                (!is_false).then(|| UNEXPLAINED.to_owned())
+            }
+        };
+        if let Some(why) = doubt {
+            return Err(unreadable(format!(
+                "its bytes do not have the MD5 that its ETag specifies, and {why}"
+            )));
         }
-        source.check_stored_form(version).map_err(|why| {
-            unreadable(format!("its bytes do not have the MD5 that its ETag specifies, and {why}"))
-        })?;
         Ok(Some(md5))
     }
 

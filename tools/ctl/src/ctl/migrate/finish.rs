@@ -13,7 +13,8 @@ use crate::ctl::CtlError;
 use crate::ctl::job::progress_of;
 use crate::ctl::progress::show_progress;
 use buckets_admin_api::{
-    BatchJob, BatchState, FormerServer, LeftToMigrate, LiveMigration, MIGRATION_LACKS_SPACE, MigrationRequest,
+    BatchJob, BatchState, FalseETags, FormerServer, LeftToMigrate, LiveMigration, MIGRATION_LACKS_SPACE,
+    MigrationRequest,
 };
 use buckets_tools_node::text::escape::tell;
 use buckets_tools_node::text::size::ByteSize;
@@ -36,6 +37,8 @@ const USERS_DIFFER: &str =
     "its migration goes on, because the users differ; solve that, or add --ignore-problems";
 const BUCKETS_DIFFER: &str = "its migration goes on, because it differs from the source; solve that, or add --ignore-problems; \
                               to copy its settings again, run the command with --live instead of --finish";
+const NODES_CHECK_ETAGS: &str =
+    "the nodes take --accept-etag-mismatch only from a run with --live instead of --finish; run that first";
 
 /// Tracks the number of changes that still have to be mirrored to the source. Tracking starts once the wait
 /// for keys and bodies is over.
@@ -77,6 +80,8 @@ impl Migration<'_> {
                 Some(from) if self.is_source(args, &bucket, &from) => {
                     if differ_in_users {
                         Err(USERS_DIFFER.to_owned())
+                    } else if args.accept_etag_mismatch && from.source.false_etags != Some(FalseETags::All) {
+                        Err(NODES_CHECK_ETAGS.to_owned())
                     } else {
                         self.finish(args, &bucket)
                     }
@@ -118,6 +123,7 @@ impl Migration<'_> {
         let mut is_compared = false;
         let mut may_compare_early = true;
         let mut backlog = None;
+        let mut backlog_of_uploads = None;
         let mut bytes_left = None;
         let mut bytes_left_since = Instant::now();
         while !self.is_stopped() {
@@ -159,6 +165,22 @@ impl Migration<'_> {
                         compare(&from, job)?;
                     }
                 } else if !is_compared && !is_given_up {
+                    // The source lists the mirror's uploads like those of clients, so the mirror gets its time first.
+                    if left.changes > 0 && self.has_open_uploads(args, bucket) {
+                        let backlog = backlog_of_uploads.get_or_insert_with(|| Backlog::new(left.changes));
+                        if !backlog.is_over(left.changes) {
+                            thread::sleep(LOOK_INTERVAL);
+                            continue;
+                        }
+                    }
+                    backlog_of_uploads = None;
+                    // An upload that the source completes after the comparison would never arrive here.
+                    self.check_open_uploads(args, bucket).map_err(|why| match left.changes {
+                        0 => why,
+                        changes => format!(
+                            "{why}; the uploads may be those of the mirror, which has {changes} changes left"
+                        ),
+                    })?;
                     is_compared = !compare(&from, job)?;
                     rounds += u32::from(!is_compared);
                     if rounds >= ROUNDS_MAX {

@@ -7,7 +7,7 @@ use super::drive_reader::listed_time;
 use super::source::Source;
 use super::{Migration, TaskArgs, pauses};
 use crate::ctl::CtlError;
-use buckets_admin_api::{FormerServer, OWN_SOURCE_STATUS, SourceIdentity};
+use buckets_admin_api::{FalseETags, FormerServer, OWN_SOURCE_STATUS, SourceIdentity};
 use buckets_client::{AdminClient, AdminClientError, S3Connection, S3Request, retry};
 use buckets_client_protocol::{element, listing};
 use buckets_minio_drives::Drives;
@@ -22,6 +22,10 @@ pub(super) struct ServerIdentity {
     /// The creation time of each bucket, by name.
     created: BTreeMap<String, String>,
     address: String,
+    /// Whether the server is a MinIO that stores each object as a plain file.
+    pub(super) is_in_fs_mode: bool,
+    /// The ETags that may be false, if the server is known to check what it reads from its drives.
+    pub(super) false_etags: Option<FalseETags>,
 }
 
 impl ServerIdentity {
@@ -59,6 +63,16 @@ impl ServerIdentity {
             let info: Value = serde_json::from_slice(&info).unwrap_or_default();
             identity.deployment =
                 info["deploymentID"].as_str().filter(|id| !id.is_empty()).map(str::to_owned);
+            let backend = &info["backend"]["backendType"];
+            identity.is_in_fs_mode = *backend == "FS";
+            // A MinIO's version is the time of its release. An old one gives each compressed object a false ETag.
+            let version = info["servers"][0]["version"].as_str().unwrap_or_default();
+            let is_old = ("2019".."2021-03").contains(&version);
+            identity.false_etags = (*backend == "Erasure").then_some(if is_old {
+                FalseETags::All
+            } else {
+                FalseETags::Explained
+            });
         }
         Ok(identity)
     }
@@ -74,6 +88,7 @@ impl ServerIdentity {
             deployment: self.deployment.clone(),
             bucket_created: self.created.get(bucket).cloned(),
             addresses: vec![self.address.clone()],
+            false_etags: None,
         }
     }
 }
@@ -89,6 +104,7 @@ pub(in crate::ctl) fn identity_of_drives(drives: &Drives, bucket: &str) -> Sourc
         deployment: Some(drives.deployment().to_owned()).filter(|id| !id.is_empty()),
         bucket_created: drives.created_unix_ns(bucket).map(listed_time),
         addresses: drives.roots().take(1).map(|root| root.display().to_string()).collect(),
+        false_etags: None,
     }
 }
 
@@ -107,7 +123,7 @@ impl Migration<'_> {
         Ok(())
     }
 
-    fn server_identity(&self, client: &AdminClient) -> Result<&ServerIdentity, AdminClientError> {
+    pub(super) fn server_identity(&self, client: &AdminClient) -> Result<&ServerIdentity, AdminClientError> {
         if let Some(identity) = self.server_identity.get() {
             return Ok(identity);
         }
@@ -156,7 +172,7 @@ impl Migration<'_> {
         bucket: &str,
         from: Option<&FormerServer>,
     ) -> Result<SourceIdentity, AdminClientError> {
-        let mut identity = self.identity_of(bucket)?;
+        let mut identity = SourceIdentity { false_etags: self.false_etags()?, ..self.identity_of(bucket)? };
         let known = from.map_or(&[][..], |from| &from.source.addresses[..]);
         let keeps_known = args.source_address.is_empty()
             && !args.replace_source

@@ -28,8 +28,6 @@ struct LiveSummary {
     buckets: Vec<String>,
     /// The number of keys whose last changes at the source `--finish` has copied.
     late_keys: u64,
-    /// The number of multipart uploads that the source lists as open. It may have more.
-    open_uploads: usize,
     /// Present only after a search for keys that MinIO does not list.
     #[serde(skip_serializing_if = "Option::is_none")]
     search: Option<Searched>,
@@ -84,15 +82,11 @@ impl Migration<'_> {
         };
         let lacking_bytes = (lacking_bytes > 0).then_some(lacking_bytes);
         let late_keys = self.tally.late_keys.load(Ordering::Relaxed);
-        // A source that has not been compared may be gone for good.
         let compared = self.comparison.result();
-        let may_ask = !is_interrupted && (!args.finish || compared.is_some() && problems == 0);
-        let open_uploads = if may_ask { self.tell_open_uploads(&buckets) } else { 0 };
         let search = self.search.result();
         let summary = LiveSummary {
             buckets,
             late_keys,
-            open_uploads,
             search,
             compared,
             problems,
@@ -211,7 +205,11 @@ impl Migration<'_> {
         for bucket in buckets.iter_mut().take_while(|_| !self.is_stopped()) {
             let from =
                 running.iter().find(|live| live.bucket == bucket.name).and_then(|live| live.from.as_ref());
-            if let Err(why) = self.check_destination(&bucket.name, from) {
+            let checked = self.check_destination(&bucket.name, from).and_then(|()| match from {
+                None => self.check_open_uploads(args, &bucket.name),
+                Some(_) => Ok(()),
+            });
+            if let Err(why) = checked {
                 self.report(&bucket.name, why);
                 continue;
             }

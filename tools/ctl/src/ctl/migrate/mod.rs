@@ -91,6 +91,7 @@ struct Migration<'a> {
     deletes_versions: bool,
     frees_source: bool,
     loses_unlisted_keys: bool,
+    accepts_etag_mismatch: bool,
     /// Whether this run is to leave no difference, so that it also makes the checks that cost a request for
     /// each version.
     is_final: bool,
@@ -205,6 +206,7 @@ impl<'a> Migration<'a> {
             deletes_versions: args.delete_versions,
             frees_source: args.free_source,
             loses_unlisted_keys: args.lose_unlisted_keys,
+            accepts_etag_mismatch: args.accept_etag_mismatch,
             is_final: args.finish,
             reads_twice: args.read_twice,
             parallel: args.parallel,

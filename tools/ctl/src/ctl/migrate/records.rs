@@ -19,6 +19,8 @@ const FINISHED: &str = "its migration was finished, and another run would bring 
 const NOT_RECORDED: &str = "it has copies from a migration without a record, which may have finished; \
                             if no application uses the bucket here yet, add --reopen";
 const NEEDS_LEVEL: &str = "a new migration can begin only after `bucketsctl upgrade finish`";
+const MISMATCH_NEEDS_LEVEL: &str =
+    "a live migration takes --accept-etag-mismatch only after `bucketsctl upgrade finish`";
 
 /// The records that a run by copying maintains.
 #[derive(Default)]
@@ -65,6 +67,8 @@ impl Evidence<'_> {
             }
             None if self.has_former_copies && !args.reopen => NOT_RECORDED,
             _ if !self.known.keeps_records && !is_running => NEEDS_LEVEL,
+            // The nodes could not store the flag. An old MinIO implies the same setting, but can often do without it.
+            _ if !self.known.keeps_records && args.live && args.accept_etag_mismatch => MISMATCH_NEEDS_LEVEL,
             _ => return None,
         };
         Some(why.to_owned())

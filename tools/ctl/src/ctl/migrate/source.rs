@@ -106,11 +106,10 @@ impl Reader<'_> {
         matches!(self, Reader::Drives(drives) if drives.object(version).is_ok_and(|object| object.lacks_etag))
     }
 
-    /// Fails unless the checksums on MinIO's drives confirm the body of `version` without its ETag. A server checks
-    /// its own drives.
+    /// Fails unless the checksums on MinIO's drives confirm the body of `version` without its ETag.
     pub(super) fn check_stored_form(&self, version: &Version) -> Result<(), AdminClientError> {
         match self {
-            Reader::Server(..) => Ok(()),
+            Reader::Server(..) => Err(unreadable("a server does not show its checksums")),
             Reader::Drives(drives) => drives.object(version)?.check_without_etag().map_err(unreadable),
         }
     }

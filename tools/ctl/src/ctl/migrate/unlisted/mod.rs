@@ -129,6 +129,10 @@ impl<'a> Migration<'a> {
         if self.loses_unlisted_keys || !self.is_minio(client, bucket) {
             return Ok(());
         }
+        // In FS mode, `a` is a file, so there is no key `a/b` beside it.
+        if self.server_identity(client).is_ok_and(|server| server.is_in_fs_mode) {
+            return Ok(());
+        }
         let inspector = Inspector::new(self, client, &bucket.name);
         if !self.is_final {
             if listing.peek()?.is_some()

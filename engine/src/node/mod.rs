@@ -405,6 +405,7 @@ impl Store {
     /// other cores have done so, and until the requests of other nodes have finished on all cores. Each wait
     /// has a timeout.
     pub async fn retire(&self) {
+        Box::pin(partition::store_clock_jumps(&self.core)).await;
         Box::pin(partition::store_lock_clocks(&self.core)).await;
         match self.core.number {
             0 => other_nodes::retire_all_cores(&self.core).await,

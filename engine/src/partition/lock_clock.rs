@@ -8,13 +8,13 @@
 //!   then dated ahead too, and expire later.
 //! - An object expires only when both the lock clock and the wall clock have reached its expiry, because
 //!   either clock may be ahead. As an exception, a wall clock that has not jumped for `STEADY_DAYS` is
-//!   trusted alone: see `Times::expiry`.
+//!   trusted alone for the dates of rules: see `Times::expiry`. The days of a rule get no such trust, because
+//!   a wall clock that is right now may have been behind at the write.
 //! - Downtime cannot be told apart from a wall clock that jumped ahead. So the lock clock does not skip
 //!   downtime, and has to catch up before it reaches an explicit date.
 //! - A duration may end before the lock clock has caught up, once the partition has had a leader for the
-//!   whole duration. The days of a lifecycle rule never end before that. The *running time* measures this:
-//!   it is the lock clock minus the time that it gained by catching up. A write stores its *lag*, which is how
-//!   far the running time was behind the write's date.
+//!   whole duration. The *running time* measures this: it is the lock clock minus the time that it gained by
+//!   catching up. A write stores its *lag*, which is how far the running time was behind the write's date.
 //!   See [`super::write_lags`] and [`super::lock`].
 //! - The stored clock may be behind the clock in memory, which only makes locks last longer.
 
@@ -50,7 +50,7 @@ const LAG_MIN_DIVISOR: u64 = 24;
 
 /// The wall clock has jumped if it shifts by at least this many milliseconds against the monotonic clock
 /// between two readings.
-const JUMP_MS: u64 = 60_000;
+pub(super) const JUMP_MS: u64 = 60_000;
 
 /// The beginning of 2025. A clock that shows an earlier time is wrong, as happens when a machine without a
 /// clock battery starts.
@@ -119,6 +119,11 @@ pub(super) struct Times {
     pub(super) wall: u64,
     lock: u64,
     running: u64,
+    /// The date that a write gets: the later of the wall clock and [`least_unix_ms`].
+    pub(super) date: u64,
+    /// How far `date` is ahead of the monotonic clock. The value is constant while time passes normally, so
+    /// an increase shows that `date` has jumped ahead.
+    pub(super) date_ahead_ms: u64,
     /// The time against which expirations are checked: the earlier of the lock clock and the wall clock, or
     /// the wall clock if that is known to be correct. After a long downtime, the lock clock stays behind for
     /// months. The portion of this lag that a steady wall clock has confirmed is added to the lock clock,
@@ -131,11 +136,20 @@ impl Times {
         let clock = read(core, lead, group).await?;
         let now = core.env.now();
         let wall = core.wall_unix_ms();
+        let date = clock.map_or(wall, |clock| clock.confirmed_unix_ms_at(now).max(wall));
+        let date_ahead_ms = date.saturating_sub(now.0 / 1_000_000);
         let Some(clock) = clock else {
-            return Ok(Times { wall, lock: wall, running: wall, expiry: wall });
+            return Ok(Times { wall, lock: wall, running: wall, date, date_ahead_ms, expiry: wall });
         };
         let expiry = if is_wall_clock_right(core) { wall } else { clock.confirmed_unix_ms_at(now).min(wall) };
-        Ok(Times { wall, lock: clock.unix_ms_at(now), running: clock.running_ms_at(now), expiry })
+        Ok(Times {
+            wall,
+            lock: clock.unix_ms_at(now),
+            running: clock.running_ms_at(now),
+            date,
+            date_ahead_ms,
+            expiry,
+        })
     }
 
     /// Returns these times capped at `unix_ms`, so that nothing that is due later can expire.
@@ -152,11 +166,6 @@ impl Times {
         }
     }
 
-    /// Like [`Times::lag_ms`], but also counts the lag that the lock clock has caught up.
-    pub(super) fn running_lag_ms(self, core: &Core, written_unix_ms: u64) -> u64 {
-        behind_ms(core, self.running, written_unix_ms)
-    }
-
     /// Returns the time that is compared with the end of a retention. `lag_ms` is the lag stored when the
     /// retention began, or 0 for an explicit date.
     pub(super) fn for_retention(self, lag_ms: u64) -> u64 {
@@ -167,6 +176,12 @@ impl Times {
     /// that began with the lag `lag_ms` may expire.
     pub(super) fn credit_ms(self, lag_ms: u64) -> u64 {
         self.for_retention(lag_ms).saturating_sub(self.expiry)
+    }
+
+    /// Returns how many milliseconds after its nominal end, as measured by [`Times::expiry`], a duration that
+    /// began with the lag `lag_ms` may expire. The result is 0 unless a steady wall clock has been trusted.
+    pub(super) fn delay_ms(self, lag_ms: u64) -> u64 {
+        self.expiry.saturating_sub(self.for_retention(lag_ms))
     }
 
     /// How far [`Times::expiry`] is ahead of the running time plus this lag, in milliseconds.
@@ -207,6 +222,7 @@ pub(crate) fn maintain_lock_clocks(core: &Rc<Core>) {
             clocks.usual_ahead_ms.set(wall_ahead_ms(core));
         }
         clocks.write_lags.borrow_mut().retain(|group, lags| core.host.leader_term(*group) == Some(lags.term));
+        clocks.jumps.borrow_mut().retain(|group, jumps| core.host.leader_term(*group) == Some(jumps.term));
         // While the disks are idle, the interval between two stores of the clocks doubles, up to a day. So a
         // crash loses at most half of the time since the node started.
         let pause = stored_at.since(core.started).min(Duration::from_millis(core.options.day_ms));

@@ -1,6 +1,4 @@
-//! Counts the days of lifecycle rules in the time for which a partition has had a leader since a write.
-//! Downtime before the write does not delay the object's expiry. Downtime after the write does, because it
-//! cannot be told apart from the correction of a clock that was behind at the write.
+//! Ensures that downtime before a write does not delay the expiry of that object under lifecycle rules.
 //!
 //! The *lag* of a write is how far the [running time](super::lock_clock) was behind the date of its version
 //! or upload. Rules count whole days, so a partition stores one lag per day: the lag of the last write dated
@@ -10,10 +8,11 @@
 //! What must hold:
 //! - The lag of each version and upload that a partition receives is recorded in the same batch, wherever its
 //!   timestamp comes from.
-//! - The period of a rule ends only if the wall clock has reached the end of the period, and the partition has
-//!   had a leader for the whole length of the period since the write.
+//! - A lag makes the period of a rule end earlier only if the wall clock has reached the end of the period,
+//!   and the partition has had a leader for the whole length of the period since the write.
 //! - A day without a row has no lag. Losing a row is therefore safe: it can only delay an expiry.
 
+use super::clock_jumps;
 use super::lock_clock::{self, Times};
 use super::scan::read_rows;
 use crate::core::Core;
@@ -30,12 +29,10 @@ use std::ops::{Bound, Range};
 /// The maximum number of days whose lags are kept. The earliest days are removed first.
 const DAYS_MAX: usize = 4096;
 
-/// A stored lag may be too small by 1/1440 of a day, which delays an expiry by a minute.
-const TOLERANCE_DIVISOR: u64 = 1440;
-
-/// Loads the lags of a partition into memory, once per term. [`of_write`] and [`calendar`] can
+/// Loads the lags and the jumps of a partition into memory, once per term. [`of_write`] and [`calendar`] can
 /// use them afterwards.
 pub(super) async fn load(core: &Core, lead: &Lead, group: GroupId) -> Result<(), Refusal> {
+    clock_jumps::load(core, lead, group).await?;
     let all = &core.partitions.lock_clocks.write_lags;
     let is_loaded = || all.borrow().get(&group).is_some_and(|known| known.term >= lead.term);
     if is_loaded() {
@@ -67,17 +64,13 @@ pub(super) async fn note(
     }
     load(core, lead, group).await?;
     let times = Times::read(core, lead, group).await?;
-    let lag_ms = times.running_lag_ms(core, written_unix_ms);
+    // The date may have been set back since the last check, and a later jump must be measured from there.
+    clock_jumps::with_newest(core, lead, group, times, |_| ());
+    let lag_ms = times.lag_ms(core, written_unix_ms);
     let mut all = core.partitions.lock_clocks.write_lags.borrow_mut();
     let lags = all.get_mut(&group).filter(|lags| lags.term == lead.term).ok_or(Refusal::NotLeader)?;
     let day = days_after(written_unix_ms, 0, core.options.day_ms);
-    if let Some(known_ms) = lags.by_day.get(&day) {
-        // Once the lock clock has caught up, the lag stays for good, and one row a day must be enough.
-        let tolerated = *known_ms..=known_ms + core.options.day_ms / TOLERANCE_DIVISOR;
-        if tolerated.contains(&lag_ms) && times.lag_ms(core, written_unix_ms) == 0 {
-            return Ok(());
-        }
-    } else {
+    if !lags.by_day.contains_key(&day) {
         if lag_ms == 0 {
             return Ok(());
         }
@@ -112,6 +105,9 @@ pub(super) fn calendar(
     written_unix_ms: u64,
 ) -> Calendar {
     let lag_ms = of_write(core, lead, group, written_unix_ms);
-    let delay_ms = times.expiry_ahead_ms(lag_ms);
+    let jumped_ms = clock_jumps::since_write_ms(core, lead, group, times, written_unix_ms);
+    // No leader sees the jump of a clock that is corrected while the node is stopped. So even without a known
+    // jump, the days of a rule end no earlier than a default retention of the same length.
+    let delay_ms = times.expiry_ahead_ms(lag_ms).min(jumped_ms).max(times.delay_ms(lag_ms));
     Calendar { credit_ms: times.credit_ms(lag_ms), delay_ms, ..Calendar::new(core.options.day_ms) }
 }

@@ -19,6 +19,9 @@ pub(crate) const REPLACED_SECRET: Feature = Feature::since(12, "replacing the se
 
 pub(crate) const RESTORE_AS_NEW: Feature = Feature::since(12, "a restore with --replace or --to");
 
+/// The format level from which a partition stores the forward jumps of its date.
+pub(crate) const LEVEL_OF_JUMPS: u16 = 12;
+
 /// The format level from which the whiteout of a migrated key holds its [`super::manifest::Baseline`].
 pub(crate) const LEVEL_OF_BASELINES: u16 = 12;
 

@@ -170,8 +170,8 @@ pub(crate) struct Calendar {
     /// Periods that are given in days end this many milliseconds earlier, because their ends are compared
     /// with a clock that is behind. Fixed dates are not adjusted.
     pub(crate) credit_ms: u64,
-    /// Periods that are given in days end this many milliseconds later, because the partition has had
-    /// no leader for this long since the write, or the clock was behind at the time of the write.
+    /// Periods that are given in days end this many milliseconds later, because the clock may have been
+    /// behind at the time of the write.
     pub(crate) delay_ms: u64,
 }
 

@@ -277,27 +277,39 @@ fn a_write_before_the_clock_is_set_keeps_its_days_through_restarts() {
     });
 }
 
-/// No node sees the clock jump, so the correction looks like downtime.
+/// No node sees the clock jump, so the correction looks like downtime. The lock clock catches up by an eighth,
+/// so the rule's 27 days take at least 24 days.
 #[test]
 fn a_write_keeps_its_days_if_the_clock_is_set_while_the_node_is_stopped() {
     sweep(0..2, |seed| {
-        let mut machine = with_rules(seed, vec![expires_after("", 20)]);
-        if seed == 1 {
-            // The lock clock catches up on this downtime before the write.
-            machine.shut_down_for(DAY * 3);
-            (0..30).for_each(|_| machine.stay_on(DAY));
-            assert!(machine.run(async |store| store.lock_clock_lag().await) < HOUR);
-        }
+        let mut machine = with_rules(seed, vec![expires_after("", 27)]);
         machine.put("before");
         machine.shut_down_for(DAY * 100);
         machine.put("after");
-        for day in 1..20 {
+        for day in 1..24 {
             machine.stay_on(DAY);
+            if seed == 1 && day == 10 {
+                // The trust in the wall clock has been stored by now.
+                machine.shut_down_for(Duration::ZERO);
+            }
             assert!(machine.exists("before", None) && machine.exists("after", None), "day {day}");
         }
-        (0..3).for_each(|_| machine.stay_on(DAY));
+        (0..6).for_each(|_| machine.stay_on(DAY));
         assert!(!machine.exists("before", None) && !machine.exists("after", None));
     });
+}
+
+#[test]
+fn downtime_that_the_lock_clock_has_regained_delays_no_rule() {
+    let mut machine = with_rules(0, vec![expires_after("", 40)]);
+    machine.put("key");
+    let due = (machine.unix_ms() + 40 * DAY_MS).next_multiple_of(DAY_MS);
+    machine.shut_down_for(DAY * 3);
+    (0..35).for_each(|_| machine.stay_on(DAY));
+    machine.stay_on_until(due - 120_000);
+    assert!(machine.exists("key", None));
+    machine.stay_on_until(due + 120_000);
+    assert!(!machine.exists("key", None));
 }
 
 #[test]

@@ -13,6 +13,7 @@ pub(crate) struct LockClocks {
     /// added to `clocks` since then.
     pub(crate) absent: RefCell<BTreeMap<GroupId, u64>>,
     pub(crate) write_lags: RefCell<BTreeMap<GroupId, WriteLags>>,
+    pub(crate) jumps: RefCell<BTreeMap<GroupId, ClockJumps>>,
     /// How far the wall clock is ahead of the monotonic clock, in milliseconds, and since when this offset
     /// has been free of jumps.
     pub(crate) wall: Cell<Option<(u64, Instant)>>,
@@ -47,6 +48,19 @@ pub(crate) struct WriteLags {
     /// lag is how far the running time (`LockClock::running_ms_at`) was behind the date of the day's last
     /// write.
     pub(crate) by_day: BTreeMap<u64, u64>,
+}
+
+/// The forward jumps of the date that a partition gives to new writes. See `partition::clock_jumps`.
+pub(crate) struct ClockJumps {
+    /// The term in which the row was read.
+    pub(crate) term: u64,
+    /// The total length of the jumps that began on a day, in milliseconds. The key is the end of that day, in
+    /// Unix milliseconds.
+    pub(crate) by_day: BTreeMap<u64, u64>,
+    /// How far the date was ahead of the monotonic clock at the last check, in milliseconds.
+    pub(crate) ahead_ms: u64,
+    /// Whether the row of the partition has all of `by_day`.
+    pub(crate) is_stored: bool,
 }
 
 impl LockClock {

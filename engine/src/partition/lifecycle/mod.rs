@@ -13,8 +13,8 @@
 //! - The current time is the earlier of the partition's lock clock and the wall clock, or the wall clock
 //!   alone if it has been steady for days. So a clock jump expires nothing.
 //! - The lock clock loses time while the partition has no leader. Time that it lost before a write does not
-//!   delay a rule with a number of days ([`write_lags`]), but does delay a rule with a date. Time that it
-//!   lost after a write never counts towards the days of a rule.
+//!   delay a rule with a number of days ([`write_lags`]), but does delay a rule with a date. The days
+//!   of a rule are never measured by the wall clock alone.
 
 mod class_changes;
 
@@ -27,7 +27,7 @@ use super::references::Versions;
 use super::scan::{decoded, next_row, read_row, read_rows, visit_rows};
 use super::transition::Actor;
 use super::version::{FoundVersion, KeyTransaction, KeyView, current_objects};
-use super::{lock, lock_clock, write_lags};
+use super::{clock_jumps, lock, lock_clock, write_lags};
 use crate::api::{
     BucketSettings, Deletion, DocumentId, Epoch, Heard, ObjectError, REPLICATION_PENDING, REPLICATION_TO,
     TAGGING, VersionId, Versioning,
@@ -136,6 +136,10 @@ pub(crate) fn apply_rules(core: &Rc<Core>) {
 }
 
 async fn apply_in(core: &Rc<Core>, group: GroupId) -> Result<(), Refusal> {
+    // A full disk may refuse the row of the jumps, and expirations must still be able to free space.
+    if let Err(refusal) = clock_jumps::store(core, group).await {
+        core.note_failed_part(WORK, &group, &refusal);
+    }
     let lead = core.lead(group)?;
     let Range { start, end } = rows::all_rules_changed();
     for (row, _) in read_rows(core, &lead, group, Bound::Included(start), &end, ROUND_ROWS_MAX).await? {

@@ -168,8 +168,7 @@ row_kinds! {
     /// the partition's running time, which excludes downtime, was behind the wall clock when the retention
     /// began.
     RetentionLag = 0x81,
-    /// One row: for each day on which the date of new writes has jumped ahead, the length of the jumps. Only
-    /// release 0.5.0 writes and reads this row.
+    /// One row: for each day on which the date of new writes has jumped ahead, the length of the jumps.
     ClockJumps = 0x82,
 }
 

@@ -22,6 +22,7 @@ use std::collections::BTreeSet;
 const UNTIL_UPGRADE: &[(u16, &str)] = &[
     (12, "signing out of the console does not end the session"),
     (12, "no new migration can begin"),
+    (12, "an object that was written before the clock was set can expire early after a restart"),
     (12, "an event that is too large for its target holds up the later events of its key"),
     (12, "a backup of several nodes can miss objects that are renamed while it runs"),
     (12, "the lasting keys of OpenID Connect lapse only if a period is set"),

@@ -204,10 +204,14 @@ impl Fixture {
 
     /// Starts another server, and returns a connection to it.
     pub async fn connect_to(&self, serves: Serves) -> Stream {
+        self.connect_with(Options { serves, domains: vec!["web.org".to_owned()], ..Options::default() }).await
+    }
+
+    /// Starts another server with these options, and returns a connection to it.
+    pub async fn connect_with(&self, options: Options) -> Stream {
         let env = self.env.clone();
         let store = self.store.clone();
         let report = Box::new(SharedReport(self.report.clone(), env.clone()));
-        let options = Options { serves, domains: vec!["web.org".to_owned()], ..Options::default() };
         let server = Server::new(env, store, report, self.metrics.clone(), 0, options);
         server.spawn(self.env.listen(SocketAddr::from(([0, 0, 0, 0], 9080))).unwrap(), None);
         self.connect_again().await

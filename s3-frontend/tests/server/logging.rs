@@ -33,15 +33,22 @@ fn field(line: &str, at: usize) -> &str {
 }
 
 #[test]
-fn by_default_a_line_is_stored_within_seconds() {
-    with_options(0, Options::default(), |fixture| async move {
+fn the_lines_of_all_cores_are_stored_as_one_object_within_seconds() {
+    let options = Options::default();
+    with_options(0, options.clone(), |fixture| async move {
         let mut root = fixture.client().await;
         root.put("/photos", "").await.expect(200);
         root.put("/logs", "").await.expect(200);
         root.put("/photos?logging", to_bucket("logs")).await.expect(200);
         root.put("/photos/cat", "x").await.expect(200);
-        fixture.env.sleep(Duration::from_secs(6)).await;
-        assert!(logs(&fixture).await.concat().iter().any(|line| line.contains("REST.PUT.OBJECT cat")));
+        let mut on_other_core = fixture.client_on(fixture.connect_with(options).await);
+        on_other_core.write("GET /photos/dog HTTP/1.1\r\nHost: h\r\n\r\n").await;
+        on_other_core.reply("GET").await.expect(403);
+        fixture.env.sleep(Duration::from_secs(11)).await;
+        let [log] = &logs(&fixture).await[..] else { panic!("not one log object") };
+        for request in ["REST.PUT.OBJECT cat", "REST.GET.OBJECT dog"] {
+            assert!(log.iter().any(|line| line.contains(request)), "{log:?}");
+        }
     });
 }
 

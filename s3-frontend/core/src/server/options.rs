@@ -3,6 +3,7 @@
 use super::admission::NodeUsage;
 use super::console::ConsoleFiles;
 use super::event_targets::EventTargets;
+use super::logs::access_log::PooledLogLines;
 use super::minio_options::MinioOptions;
 use super::path_prefix::PathPrefix;
 use super::plain_http::AllowedHttp;
@@ -127,6 +128,8 @@ pub struct Options {
     pub spans: Option<Spans>,
     /// The current usage of the accounts, users and buckets that have limits. All cores of a node share it.
     pub usage: Arc<NodeUsage>,
+    /// The lines of access logs that are not written yet. All cores of a node share them.
+    pub log_lines: Arc<PooledLogLines>,
     /// The limits and timeouts of the server. See [`Limits`].
     pub limits: Limits,
 }
@@ -257,6 +260,7 @@ impl Default for Options {
             trace: Arc::default(),
             spans: None,
             usage: Arc::default(),
+            log_lines: Arc::default(),
             limits: Limits::default(),
         }
     }
@@ -331,7 +335,7 @@ impl Default for Limits {
             body_grace: Duration::from_secs(60),
             linger_timeout: Duration::from_secs(2),
             batch_step: Duration::from_secs(1),
-            access_log_every: Duration::from_secs(5),
+            access_log_every: Duration::from_secs(10),
             last_uses_every: Duration::from_secs(3600),
         }
     }

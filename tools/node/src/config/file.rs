@@ -183,7 +183,7 @@ pub struct LimitsSection {
     pub scrub_every: Option<AgeLimit>,
     /// As `--scrub-rate-max`.
     pub scrub_rate_max: Option<ByteSize>,
-    /// How often the access logs of buckets are written. Default: `"5s"`.
+    /// How often the access logs of buckets are written. Default: `"10s"`.
     pub access_log_every: Option<AgeLimit>,
 }
 

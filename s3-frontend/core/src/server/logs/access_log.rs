@@ -4,6 +4,8 @@
 //! What must hold:
 //! - A request never waits for the log. Logging is best effort, as at AWS: if the buffer is full, lines are
 //!   dropped and counted, and a crash loses the lines that are not written yet.
+//! - Lines are written within seconds, so that a crash loses few. The cores of a node pool their lines
+//!   ([`PooledLogLines`]), so that the number of log objects does not grow with the number of cores.
 //! - Lines that one client can cause in bulk may fill only part of the buffer, so that room remains for other
 //!   lines ([`Rank`]). Client-supplied texts are truncated.
 //! - Writing a log object does not count as a request, so a bucket that receives its own log does not log
@@ -31,9 +33,10 @@ use buckets_ring::id::BucketId;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::mem;
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The memory for buffered log lines, in bytes. Lines that are currently being written do not count.
@@ -93,15 +96,50 @@ impl Rank {
     }
 }
 
-/// The lines of one server that are not written yet.
+/// Log lines that are not written yet.
+#[derive(Debug, Default)]
+struct Lines {
+    /// The lines, keyed by bucket and day, because with some settings a log object covers a single day.
+    by_bucket: BTreeMap<(BucketId, u64), Vec<u8>>,
+    bytes: usize,
+    /// When the oldest line was added.
+    since: Option<Instant>,
+}
+
+impl Lines {
+    fn add(&mut self, of: (BucketId, u64), lines: &[u8], now: Instant) {
+        self.bytes += lines.len();
+        self.since.get_or_insert(now);
+        self.by_bucket.entry(of).or_default().extend_from_slice(lines);
+    }
+}
+
+/// The lines that the servers of a node have handed over. The server that finds them due writes them all.
+#[derive(Debug, Default)]
+pub struct PooledLogLines(Mutex<Lines>);
+
+impl PooledLogLines {
+    fn lines(&self) -> MutexGuard<'_, Lines> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds `new` to the pool. Returns all lines if they are many, or if the oldest has waited for `every`.
+    fn exchange(&self, new: Lines, now: Instant, every: Duration) -> Lines {
+        let mut pooled = self.lines();
+        for (of, lines) in &new.by_bucket {
+            pooled.add(*of, lines, new.since.unwrap_or(now));
+        }
+        let is_old = pooled.since.is_some_and(|since| now.since(since) >= every);
+        if is_old || pooled.bytes >= EARLY_BYTES { mem::take(&mut *pooled) } else { Lines::default() }
+    }
+}
+
+/// The lines of one server that it has not handed over to the pool yet.
 #[derive(Default)]
 pub(in crate::server) struct AccessLog {
-    /// The buffered lines, keyed by bucket and day, because with some settings a log object covers a single
-    /// day.
-    lines: RefCell<BTreeMap<(BucketId, u64), Vec<u8>>>,
-    bytes: Cell<usize>,
-    /// When the oldest buffered line was added.
-    since: Cell<Option<Instant>>,
+    lines: RefCell<Lines>,
+    /// Whether the server's worker is writing lines that it has taken from the pool.
+    is_writing: Cell<bool>,
     /// Notified when a line is added.
     added: Rc<Notify>,
 }
@@ -109,28 +147,15 @@ pub(in crate::server) struct AccessLog {
 impl AccessLog {
     /// Adds `lines` to the buffer. Returns false if there is no room for lines of this rank.
     fn push(&self, of: (BucketId, u64), lines: &[u8], rank: Rank, now: Instant) -> bool {
-        let bytes = self.bytes.get() + lines.len();
         let mut waiting = self.lines.borrow_mut();
-        let of_bucket = waiting.get(&of).map_or(0, Vec::len) + lines.len();
-        let has_room =
-            bytes <= rank.share_of(WAITING_BYTES_MAX) && of_bucket <= rank.share_of(BUCKET_BYTES_MAX);
+        let of_bucket = waiting.by_bucket.get(&of).map_or(0, Vec::len) + lines.len();
+        let has_room = waiting.bytes + lines.len() <= rank.share_of(WAITING_BYTES_MAX)
+            && of_bucket <= rank.share_of(BUCKET_BYTES_MAX);
         if has_room {
-            self.bytes.set(bytes);
-            self.since.set(self.since.get().or(Some(now)));
-            waiting.entry(of).or_default().extend_from_slice(lines);
+            waiting.add(of, lines, now);
             self.added.notify();
         }
         has_room
-    }
-
-    fn is_due(&self, now: Instant, every: Duration) -> bool {
-        self.bytes.get() >= EARLY_BYTES || self.since.get().is_some_and(|since| now.since(since) >= every)
-    }
-
-    fn take(&self) -> BTreeMap<(BucketId, u64), Vec<u8>> {
-        self.bytes.set(0);
-        self.since.set(None);
-        self.lines.take()
     }
 }
 
@@ -167,12 +192,12 @@ pub fn add(shared: &Shared, bucket: &BucketInfo, ended: &Ended<'_>) {
 /// Starts the worker that writes buffered lines every few seconds, or earlier if there are many.
 pub(in crate::server) fn write_logs(shared: &Rc<Shared>) {
     shared.start_worker("access logs", Next::at_once(), async |shared| {
-        if shared.access_log.is_due(shared.env.now(), shared.options.limits.access_log_every) {
-            write_all(shared).await;
-        }
+        shared.access_log.is_writing.set(true);
+        write_due(shared, shared.options.limits.access_log_every).await;
+        shared.access_log.is_writing.set(false);
         let env = shared.env.clone();
         let added = shared.access_log.added.clone();
-        let is_empty = shared.access_log.since.get().is_none();
+        let is_empty = shared.access_log.lines.borrow().bytes + shared.options.log_lines.lines().bytes == 0;
         Next::When(Box::pin(async move {
             if is_empty {
                 env.timeout(IDLE_INTERVAL, added.notified()).await;
@@ -184,11 +209,19 @@ pub(in crate::server) fn write_logs(shared: &Rc<Shared>) {
 
 /// Writes the remaining log lines of a server that is shutting down, for at most `LAST_WRITE_TIMEOUT`.
 pub(in crate::server) async fn write_last(shared: &Shared) {
-    let _ = shared.env.timeout(LAST_WRITE_TIMEOUT, Box::pin(write_all(shared))).await;
+    let write = async {
+        while shared.access_log.is_writing.get() {
+            shared.env.sleep(CHECK_INTERVAL).await;
+        }
+        write_due(shared, Duration::ZERO).await;
+    };
+    let _ = shared.env.timeout(LAST_WRITE_TIMEOUT, Box::pin(write)).await;
 }
 
-async fn write_all(shared: &Shared) {
-    for (of, lines) in shared.access_log.take() {
+/// Hands the server's lines over to the pool, and writes the pooled lines if they are due.
+async fn write_due(shared: &Shared, every: Duration) {
+    let due = shared.options.log_lines.exchange(shared.access_log.lines.take(), shared.env.now(), every);
+    for (of, lines) in due.by_bucket {
         let Err(error) = write(shared, of, &lines).await else { continue };
         let may_succeed_later = error.code.status() >= 500;
         if !may_succeed_later || !shared.access_log.push(of, &lines, Rank::Served, shared.env.now()) {

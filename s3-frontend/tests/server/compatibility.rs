@@ -5,6 +5,8 @@ use crate::browsers::{form, signed};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_options};
 use buckets_env::sim::Simulation;
+use buckets_policy::PolicyKind;
+use buckets_policy::minio::translate_imported;
 use buckets_ring::coding::Coding;
 use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::json;
@@ -216,6 +218,14 @@ fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade() {
             }
             if level == 13 {
                 anonymous(&fixture, "GET", "/bucket/last", "").await.expect(200);
+                // An import extends the statements beyond the ordinary limit.
+                let written = long_policy(20 << 10, true);
+                let imported = translate_imported(&written, PolicyKind::Bucket("bucket")).unwrap();
+                assert!(imported.len() > 20 << 10);
+                root.put("/bucket?policy", imported.into_owned()).await.expect(204);
+                anonymous(&fixture, "GET", "/bucket/last", "").await.expect(200);
+                let shown = root.get("/minio/admin/v3/info-canned-policy?name=long").await.expect(200).text();
+                root.put(ADD, shown).await.expect(200);
                 root.delete("/bucket?policy").await.expect(204);
                 let mut reader = user(&fixture, "reader", &["long", "fixed"]).await;
                 reader.get("/bucket/last").await.expect(200);

@@ -674,6 +674,7 @@ fn load_balancers_and_prometheus_find_their_paths() {
     ask(Serves::Everything, [("metrics/v3", 403), ("metrics/v3/system/drive", 403)]);
     ask(Serves::Metrics, [("metrics/v3", 200), ("metrics/v3/api/requests", 200)]);
     ask(Serves::Metrics, [("metrics/v3/../../x", 404), ("metrics/v3/./api", 404)]);
+    ask(Serves::Metrics, [("metrics/v3/%2e%2e/%2E%2E/x", 404), ("metrics/v3/..%2f..%2fx", 404)]);
 }
 
 /// Builds the bearer token that `mc admin prometheus generate` produces.

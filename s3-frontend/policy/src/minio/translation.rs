@@ -60,7 +60,13 @@ pub fn translate_for_session(text: &str) -> Result<String, PolicyError> {
 pub fn translate_imported<'a>(text: &'a str, kind: PolicyKind<'_>) -> Result<Cow<'a, str>, PolicyError> {
     let (_, policy) = spelling::read(text)?;
     let meaning = Meaning::Imported { only_unsigned: !statements_of(&policy).all(is_same_when_signed) };
-    let Some((translated, _)) = translate_statements(text, kind, meaning)? else { return Ok(text.into()) };
+    let Some((mut translated, _)) = translate_statements(text, kind, meaning)? else {
+        return Ok(text.into());
+    };
+    // Only the mark lifts the limit of a bucket policy. An import splits the other long policies instead.
+    if matches!(kind, PolicyKind::Bucket(_)) && !has_ordinary_size(&translated.to_string(), kind) {
+        translated["Id"] = MARK.into();
+    }
     Ok(translated.to_string().into())
 }
 

@@ -138,9 +138,9 @@ pub(crate) const PACK_WRITE_MAX: Duration = Duration::from_millis(200);
 pub(crate) const FAST_WRITE_MAX: Duration = Duration::from_millis(10);
 /// If a core has not written to a disk for this time, it measures the disk's unqueued write latency anew.
 pub(crate) const DISK_UNUSED_AFTER: Duration = Duration::from_secs(1);
-/// How often a writer that waits for its next stripe tells the disks to keep its unfinished chunks. A disk
-/// drops such a chunk after five times as long, so a few lost messages do no harm.
-pub(crate) const KEEP_CHUNKS_OPEN_INTERVAL: Duration = Duration::from_secs(120);
+/// How often a writer that waits for its next stripe tells the disks of its unfinished chunks that it is alive.
+/// `WRITE_IDLE_MAX` is three times as long, so a lost message does no harm.
+pub(crate) const KEEP_CHUNKS_OPEN_INTERVAL: Duration = Duration::from_secs(20);
 /// When a disk reports its oldest write in progress, a writer that has sent nothing for this long is
 /// considered dead and is ignored.
 pub(crate) const WRITE_IDLE_MAX: Duration = Duration::from_secs(60);

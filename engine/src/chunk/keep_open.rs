@@ -1,8 +1,9 @@
-//! Keeps the unfinished chunks of a part from expiring while its next stripe arrives.
+//! Tells the disks of a part that its writer is alive, while the part's next stripe arrives.
 //!
-//! A disk drops a chunk that gets no block for ten minutes, because the chunk's writer may have crashed. But a
-//! living writer can need much longer for one stripe: a slow client whose body compresses well may send for
-//! hours before the compressed bytes fill a stripe.
+//! A writer that sends nothing may have crashed. After a minute, moves and changes of the erasure code no longer
+//! wait for that writer, and its part is then rejected. After ten minutes, the disks drop its chunks. But a living
+//! writer can need much longer for one stripe: a slow client whose body compresses well may send for hours before
+//! the compressed bytes fill a stripe.
 
 use super::blocks::owner_of;
 use crate::core::Core;

@@ -69,10 +69,8 @@ struct WriterState {
     block_bytes: u32,
     last_block_bytes: u32,
     checksums: Vec<u8>,
-    /// When the last block arrived.
+    /// When the last block arrived, or [`Chunks::keep_open`] was last called for the chunk.
     touched: Instant,
-    /// When the chunk was begun, or [`Chunks::keep_open`] was last called for the chunk.
-    kept_open: Instant,
     failed: Option<ChunkWriteError>,
 }
 
@@ -89,7 +87,6 @@ impl Writer {
             last_block_bytes: 0,
             checksums: Vec::new(),
             touched: now,
-            kept_open: now,
             failed: None,
         };
         Writer {
@@ -754,10 +751,11 @@ impl Chunks {
         Ok(true)
     }
 
-    /// Postpones the expiry of a chunk if it is unfinished, because its writer still waits for the next block.
+    /// Records that the writer of a chunk is alive and waits for the next block. Does nothing unless the chunk is
+    /// unfinished.
     pub fn keep_open(&self, chunk: ChunkId) {
         if let Ok(writer) = self.writer(chunk) {
-            writer.state.borrow_mut().kept_open = self.inner.env.now();
+            writer.state.borrow_mut().touched = self.inner.env.now();
         }
     }
 
@@ -768,10 +766,7 @@ impl Chunks {
         let now = inner.env.now();
         let expired: Vec<ChunkId> = {
             let state = inner.state.borrow();
-            let old = |writer: &&Rc<Writer>| {
-                let last_sign = writer.touched().max(writer.state.borrow().kept_open);
-                now.since(last_sign) > inner.options.writer_idle_max
-            };
+            let old = |writer: &&Rc<Writer>| now.since(writer.touched()) > inner.options.writer_idle_max;
             state.writers.values().filter(old).map(|writer| writer.chunk).collect()
         };
         for chunk in expired {

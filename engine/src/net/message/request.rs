@@ -94,7 +94,7 @@ requests! {
         /// Aborts the writing of a chunk. Unlike `ChunkDrop`, this request never removes a finished chunk,
         /// because the request may arrive late, after the chunk has been written again.
         ChunkAbort { disk: DiskIndex, chunk: ChunkId } -> (),
-        /// Postpones the expiry of an unfinished chunk. Sent to other nodes only from format level 13 on.
+        /// Reports that the writer of an unfinished chunk is alive. Sent to other nodes only from format level 13 on.
         ChunkKeepOpen { disk: DiskIndex, chunk: ChunkId } -> (),
         /// Returns the sizes of the given chunks.
         ChunkSizes { disk: DiskIndex, chunks: Vec<ChunkId> } -> SizesOfChunks,

@@ -34,7 +34,7 @@ pub(super) fn key(number: usize) -> String {
 
 /// Runs a deployment of three nodes whose partitions do not split. Three more nodes exist, but do not belong
 /// to the deployment yet.
-fn run(seed: u64, drive: impl AsyncFnOnce(&Nodes, Env)) {
+pub(super) fn run(seed: u64, drive: impl AsyncFnOnce(&Nodes, Env)) {
     let simulation = Simulation::new(seed);
     let nodes = Nodes::format_fixed(&simulation, Plan { cores: 1, ..three_nodes() }, 3);
     run_nodes(simulation, nodes, async |_, nodes, env| drive(nodes, env).await);
@@ -42,7 +42,7 @@ fn run(seed: u64, drive: impl AsyncFnOnce(&Nodes, Env)) {
 
 /// Formats the disks of new nodes, adds the disks to the deployment, and starts the nodes. Each new node has
 /// as many disks as a founding node.
-async fn add(
+pub(super) async fn add(
     nodes: &Nodes,
     store: &Store,
     added: &[usize],

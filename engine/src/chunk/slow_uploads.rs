@@ -20,7 +20,6 @@
 use crate::api::{BodyError, BodySource, ObjectError};
 use crate::body::compression;
 use crate::core::Core;
-use crate::core::budgets::SLOW_UPLOAD_BYTES_MIN;
 use crate::core::budgets::budget::Reservation;
 use crate::records::packages::PACKAGE_BYTES;
 use crate::times;
@@ -43,7 +42,8 @@ pub(crate) struct UploadMemory {
     /// False for a body that the node copies. Such a body never counts as slow, and is never refused.
     is_from_client: bool,
     seat_bytes: usize,
-    seat: OnceCell<Reservation>,
+    /// One of the core's slots for slow uploads, and `seat_bytes` of the memory for slow uploads.
+    seat: OnceCell<[Reservation; 2]>,
     /// The memory for compression, until the upload has a seat.
     compression: RefCell<Option<Reservation>>,
     /// Whether [`UploadMemory::read_first`] has been called.
@@ -55,10 +55,9 @@ impl UploadMemory {
         // While an upload waits for its client, compression and encryption each hold one unfinished block.
         let to_compress = if is_compressed { compression::BLOCK_BYTES } else { 0 };
         let to_encrypt = if is_encrypted { PACKAGE_BYTES } else { 0 };
-        let held_bytes = (to_compress + to_encrypt) as usize + SMALL_STRIPE_BYTES_MAX;
         UploadMemory {
             is_from_client,
-            seat_bytes: held_bytes.max(SLOW_UPLOAD_BYTES_MIN),
+            seat_bytes: (to_compress + to_encrypt) as usize + SMALL_STRIPE_BYTES_MAX,
             seat: OnceCell::new(),
             compression: RefCell::new(None),
             is_probed: Cell::new(false),
@@ -134,10 +133,11 @@ impl UploadMemory {
     /// Takes a seat if the upload has none and one is free. Returns whether the upload has a seat now.
     fn take_seat(&self, core: &Core) -> bool {
         if !self.has_seat()
-            && let Some(seat) =
+            && let Some(slot) = core.budgets.slow_uploads.try_take_for(core.current.sender(), 1)
+            && let Some(memory) =
                 core.budgets.slow_upload_bytes.try_take_for(core.current.sender(), self.seat_bytes)
         {
-            self.seat.get_or_init(|| seat);
+            self.seat.get_or_init(|| [slot, memory]);
             self.release_compression();
         }
         self.has_seat()

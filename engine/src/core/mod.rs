@@ -213,8 +213,12 @@ pub(crate) struct CoreParts {
 
 impl Core {
     pub(crate) fn new(parts: CoreParts) -> Rc<Core> {
-        let budgets =
-            Budgets::new(&parts.env, parts.exchange.cores(), &parts.options.sizing, parts.options.hard_disks);
+        let budgets = Budgets::new(
+            parts.env.available_memory(),
+            parts.exchange.cores(),
+            &parts.options.sizing,
+            parts.options.hard_disks,
+        );
         Rc::new(Core {
             number: parts.number,
             started: parts.env.now(),

@@ -335,8 +335,11 @@ fn uploads_that_pause_at_the_start_are_refused_beyond_their_limit_instead_of_oth
     for kind in KINDS {
         with_bucket(Coding::new(1, 0).unwrap(), async |fixture, mut root| {
             compress_logs(&mut root).await;
-            let served = served_after_pause(fixture, &mut root, kind, (450, 5), &content(20_000), 0).await;
-            assert_eq!(served, 409, "{kind:?}: one sender gets four fifths of the room for 512 slow uploads");
+            let served = served_after_pause(fixture, &mut root, kind, (250, 5), &content(20_000), 0).await;
+            assert_eq!(
+                served, 204,
+                "{kind:?}: one sender gets four fifths of the memory for 256 such uploads"
+            );
         });
     }
 }

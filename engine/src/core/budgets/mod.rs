@@ -12,7 +12,7 @@ use crate::digest::lanes::ReserveLag;
 use crate::sizing::Sizing;
 use crate::stats::timings::Wait;
 use crate::times;
-use buckets_env::{Env, SenderId};
+use buckets_env::SenderId;
 use std::time::Duration;
 
 /// The minimum memory of one core for bodies being read or written, in bytes. It is in addition to the
@@ -23,18 +23,21 @@ const BODY_BYTES_MIN: usize = 64 << 20;
 const BODY_MEMORY_SHARE: usize = 16;
 /// Slow uploads must leave 1/8 of the memory for bodies to the other requests of their sender.
 const SPARE_BODY_SHARE: usize = 8;
+/// On a node with ample memory, the buffers and small stripes of slow uploads may use 1/2 of the available
+/// memory that is left beside the budgets for bodies and compression.
+const SLOW_UPLOAD_SHARE: usize = 2;
 /// On a node with ample memory, the stripes of usual size that slow clients are sending may use 1/4 of the
-/// available memory.
+/// available memory that is left beside the budgets for bodies and compression.
 const SLOW_STRIPE_SHARE: usize = 4;
 /// New slow uploads get stripes of usual size until they fill 1/8 of the budget for such stripes, or as much as
 /// 1/4 of the memory for bodies if that is more. The rest is left to uploads that become slow later.
 const MANY_SLOW_STRIPES_SHARE: usize = 8;
-/// Each slow upload counts as at least this many bytes, although a plain one holds only a small stripe. So a
-/// core has no more slow uploads than its server has room for slow transfers.
-pub(crate) const SLOW_UPLOAD_BYTES_MIN: usize = 256 << 10;
+/// A core takes at most one slow upload for each 256 KiB of its memory, although a plain upload holds only a
+/// small stripe. So a core has no more slow uploads than its server has room for slow transfers.
+const BYTES_PER_SLOW_UPLOAD: usize = 256 << 10;
 /// The number of slow transfers for which a core's server has room with its default limits.
 const SLOW_UPLOADS_MAX: usize = 5376;
-/// On a node with little memory, slow uploads may count as 1/4 of the available memory.
+/// On a node with little memory, slow uploads may use 1/4 of the available memory.
 const LIMITED_SLOW_UPLOAD_SHARE: usize = 4;
 /// The body memory that a copy holds, as a multiple of the stripe size: two stripes being written, with their
 /// parity, and two windows being read.
@@ -90,7 +93,9 @@ pub(crate) struct Budgets {
     pub(crate) body_bytes: Budget,
     /// The total size of `body_bytes`.
     body_bytes_max: usize,
-    /// Limits the number of slow uploads, by the memory that each of them may hold with small stripes.
+    /// Limits the number of slow uploads.
+    pub(crate) slow_uploads: Budget,
+    /// Memory for the buffers and the small stripes of slow uploads. It is in addition to `body_bytes`.
     pub(crate) slow_upload_bytes: Budget,
     /// Memory for the stripes of usual size that slow clients are sending. It is in addition to `body_bytes`.
     pub(crate) slow_stripe_bytes: Budget,
@@ -125,26 +130,30 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
-    /// Creates the budgets for one core of a node that has `cores` cores.
-    pub(super) fn new(env: &Env, cores: usize, sizing: &Sizing, hard_disks: bool) -> Budgets {
-        let available = usize::try_from(env.available_memory().unwrap_or(0)).unwrap_or(usize::MAX);
+    /// Creates the budgets for one core of a node that has `cores` cores, and `available` bytes of free memory.
+    pub(super) fn new(available: Option<u64>, cores: usize, sizing: &Sizing, hard_disks: bool) -> Budgets {
+        let of_core = usize::try_from(available.unwrap_or(0)).unwrap_or(usize::MAX) / cores;
         let sized = |usual| sizing.of_core(usual, cores);
         // On a node with little memory, the other budgets shrink first. The minimum for bodies shrinks only
         // once they are down to half, because every large transfer needs body memory.
         let body_bytes_min = sized(2 * BODY_BYTES_MIN).min(BODY_BYTES_MIN);
-        let body_bytes = (available / BODY_MEMORY_SHARE / cores).max(body_bytes_min);
+        let body_bytes = (of_core / BODY_MEMORY_SHARE).max(body_bytes_min);
         let large_windows = (hard_disks && sizing.memory_bytes().is_none()).then_some(body_bytes / 2);
         let body_bytes_max = body_bytes + WINDOWS_PER_BODY * large_windows.unwrap_or(0);
-        let ample = if sizing.memory_bytes().is_none() { available } else { 0 };
-        let slow_upload_bytes =
-            (ample.max(available / LIMITED_SLOW_UPLOAD_SHARE) / cores).max(2 * body_bytes);
-        let slow_stripe_bytes = (ample / SLOW_STRIPE_SHARE / cores).max(body_bytes / 2);
-        let many_slow_stripes = (slow_stripe_bytes / MANY_SLOW_STRIPES_SHARE).max(body_bytes / 4);
         let compression_bytes_max = sized(COMPRESSION_BYTES_MAX);
+        let ample = if sizing.memory_bytes().is_none() { of_core } else { 0 };
+        let limited = of_core / LIMITED_SLOW_UPLOAD_SHARE;
+        let slow_uploads = ample.max(limited).max(2 * body_bytes) / BYTES_PER_SLOW_UPLOAD;
+        // Slow uploads can fill all of these budgets at once, so the sum must stay below the core's memory.
+        let left = ample.saturating_sub(body_bytes + compression_bytes_max);
+        let slow_upload_bytes = (left / SLOW_UPLOAD_SHARE).max(limited).max(body_bytes);
+        let slow_stripe_bytes = (left / SLOW_STRIPE_SHARE).max(body_bytes / 2);
+        let many_slow_stripes = (slow_stripe_bytes / MANY_SLOW_STRIPES_SHARE).max(body_bytes / 4);
         Budgets {
             body_bytes: Budget::new(body_bytes_max),
             body_bytes_max,
-            slow_upload_bytes: Budget::new(slow_upload_bytes.min(SLOW_UPLOADS_MAX * SLOW_UPLOAD_BYTES_MIN)),
+            slow_uploads: Budget::new(slow_uploads.min(SLOW_UPLOADS_MAX)),
+            slow_upload_bytes: Budget::new(slow_upload_bytes),
             slow_stripe_bytes: Budget::new(slow_stripe_bytes),
             slow_stripe_bytes_kept: slow_stripe_bytes - many_slow_stripes,
             large_windows: large_windows.map(Budget::new),
@@ -286,5 +295,29 @@ impl Core {
         let held = self.env.timeout(timeout, self.wait_for(budget, bytes)).await;
         self.current.note(|timings| timings.waited(Wait::Memory, start, self.env.now()));
         held.ok_or(ObjectError::SlowDown)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sizing::CORE_BYTES_MIN;
+
+    #[test]
+    fn the_budgets_that_slow_uploads_can_fill_fit_into_the_memory_with_any_number_of_cores() {
+        for mebibytes in [256, 511, 512, 1024, 2047, 2048, 4096, 65_536] {
+            let memory: u64 = mebibytes << 20;
+            for cores in 1..=(memory / CORE_BYTES_MIN) as usize {
+                let budgets = Budgets::new(Some(memory), cores, &Sizing::for_memory(Some(memory)), false);
+                let filled = [
+                    budgets.body_bytes,
+                    budgets.compression_bytes,
+                    budgets.slow_upload_bytes,
+                    budgets.slow_stripe_bytes,
+                ];
+                let sum = cores * filled.iter().map(Budget::unreserved).sum::<usize>();
+                assert!(sum as u64 <= memory / 8 * 7, "{sum} bytes with {mebibytes} MiB and {cores} cores");
+            }
+        }
     }
 }

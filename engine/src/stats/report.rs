@@ -342,6 +342,10 @@ pub struct ScrubProgress {
     pub damaged_chunks: u64,
     /// The number of damaged chunks that were repaired since the disk was opened.
     pub repaired_chunks: u64,
+    /// The part of `repaired_chunks` that was found before the last full pass, or before the pass that an
+    /// operator has started since.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_repairs: Option<u64>,
     /// On how many of the last 30 days the disk had errors: it returned damaged data, or failed to read or write.
     pub error_days: u64,
 }

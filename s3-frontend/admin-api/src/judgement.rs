@@ -63,7 +63,8 @@ pub struct SetStanding {
 pub struct Capacity {
     /// The storage class; `null` for the ordinary sets.
     pub class: Option<String>,
-    /// The bytes of the stored objects, without parity.
+    /// The bytes of the chunks on the disks, without parity. This is not the sum of the buckets: new small
+    /// objects have no chunks yet, and the chunks of deleted objects are freed later.
     pub stored_bytes: u64,
     /// The bytes of the stored objects and their parity.
     pub used_bytes: u64,
@@ -139,7 +140,7 @@ pub struct ScrubSummary {
     pub verified: f64,
     /// The oldest end of the disks' last full passes, in Unix milliseconds; `null` if a disk has had none.
     pub completed_unix_ms: Option<u64>,
-    /// What the scrubs have found, such as `no damage`.
+    /// What the latest scrubs have found, such as `no damage`.
     pub result: String,
     /// Whether damage is not repaired yet, or disks could not be verified.
     pub has_problems: bool,
@@ -288,7 +289,7 @@ impl ServerInfo {
         let verified: f64 =
             scrubs.iter().map(|scrub| if has_finished(scrub.state) { 1.0 } else { scrub.verified }).sum();
         let damaged: u64 = scrubs.iter().map(|scrub| scrub.damaged_chunks).sum();
-        let repaired: u64 = scrubs.iter().map(|scrub| scrub.repaired_chunks).sum();
+        let repaired: u64 = scrubs.iter().map(|scrub| scrub.latest_repairs()).sum();
         let silent = self.disks().filter(|disk| disk.scrub.is_none() && !disk.lost).count() as u64;
         let mut result = match (damaged, repaired) {
             (0, 0) => "no damage".to_owned(),

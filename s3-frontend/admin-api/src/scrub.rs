@@ -25,10 +25,21 @@ pub struct ScrubInfo {
     pub damaged_blocks: u64,
     /// Damaged chunks repaired since the disk was opened.
     pub repaired_chunks: u64,
+    /// The part of `repaired_chunks` that was found before the last full pass, or before the pass that an
+    /// operator has started since.
+    #[serde(default, skip_serializing_if = "crate::is_zero")]
+    pub earlier_repairs: u64,
     /// Damaged chunks that are not repaired yet.
     pub damaged_chunks: u64,
     /// On how many of the last 30 days the disk had errors: it returned damaged data, or failed to read or write.
     pub error_days: u64,
+}
+
+impl ScrubInfo {
+    /// The repaired chunks that are a result of the latest scrub.
+    pub fn latest_repairs(&self) -> u64 {
+        self.repaired_chunks.saturating_sub(self.earlier_repairs)
+    }
 }
 
 /// Whether the data of a disk is being verified.

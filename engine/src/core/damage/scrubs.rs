@@ -67,6 +67,10 @@ pub(crate) struct DiskScrub {
     damage: RefCell<Damage>,
     /// The number of damaged chunks that were repaired.
     repaired: Cell<u64>,
+    /// The value of `repaired` from which repairs belong to the current pass.
+    repaired_before_pass: Cell<u64>,
+    /// See [`ScrubProgress::earlier_repairs`].
+    earlier_repairs: Cell<u64>,
     /// The number of errors that the disk's own counters do not include, such as damaged rows.
     pub(crate) errors: Cell<u64>,
     /// Whether a search for unreferenced chunks is running.
@@ -121,6 +125,8 @@ impl DiskScrub {
             read_limit: TokenBucket::default(),
             damage: RefCell::default(),
             repaired: Cell::new(0),
+            repaired_before_pass: Cell::new(0),
+            earlier_repairs: Cell::new(0),
             errors: Cell::new(0),
             is_searched: Cell::new(false),
         }
@@ -153,6 +159,10 @@ impl DiskScrub {
             ScrubChange::Pause => ScrubJson { is_paused: true, ..record },
             ScrubChange::Resume => ScrubJson { is_paused: false, ..record },
         });
+        if matches!(change, ScrubChange::Start) {
+            self.repaired_before_pass.set(self.repaired.get());
+            self.earlier_repairs.set(self.repaired.get());
+        }
         self.changes.set(self.changes.get() + 1);
     }
 
@@ -203,6 +213,9 @@ impl DiskScrub {
 
     /// Records that a pass has finished, and begins the next pass.
     pub(crate) fn complete(&self, unix_ms: u64) {
+        // The chunks that still wait for their repair belong to the pass that has found them.
+        let found = self.repaired.get() + self.damage.borrow().watched.len() as u64;
+        self.earlier_repairs.set(self.repaired_before_pass.replace(found).min(self.repaired.get()));
         self.record.set(ScrubJson {
             position: 0,
             began_unix_ms: unix_ms,
@@ -258,6 +271,7 @@ impl DiskScrub {
             completed_unix_ms,
             damaged_chunks: (damage.unassigned.len() + damage.watched.len()) as u64,
             repaired_chunks: self.repaired.get(),
+            earlier_repairs: Some(self.earlier_repairs.get()).filter(|repairs| *repairs > 0),
             error_days: error_days(&self.record.get(), unix_ms).count_ones().into(),
         }
     }
@@ -478,5 +492,23 @@ mod tests {
         assert_eq!((damaged_chunks, repaired_chunks), (WATCHED_MAX as u64 - 1, 1));
         (0..WATCHED_MAX).for_each(|number| scrub.unwatch(chunk(number)));
         assert!(scrub.is_clean() && scrub.note_damage(id(1), id(1), 0));
+    }
+
+    #[test]
+    fn a_repair_is_reported_until_the_next_pass_is_started_or_complete() {
+        let scrub = DiskScrub::new(None, 0);
+        let earlier = || scrub.progress(&OPTIONS, 0).earlier_repairs;
+        let object = ObjectId::from_bytes([1; 16]);
+        let chunk = ChunkId { object, number: 0 };
+        let owner = ChunkOwner { bucket: BucketId::PACKS, key: "key".into(), version: object, upload: None };
+        scrub.watch(chunk, owner, 0);
+        scrub.complete(1);
+        scrub.note_repaired(chunk);
+        assert_eq!(earlier(), None);
+        scrub.complete(2);
+        assert_eq!(earlier(), Some(1));
+        scrub.note_repaired(chunk);
+        scrub.change(ScrubChange::Start, 3);
+        assert_eq!(earlier(), Some(2));
     }
 }

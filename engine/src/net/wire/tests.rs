@@ -776,6 +776,7 @@ fn report() -> NodeReport {
                     completed_unix_ms: Some(1_700_000_000_000),
                     damaged_chunks: 2,
                     repaired_chunks: 3,
+                    earlier_repairs: None,
                     error_days: 30,
                 },
             ),
@@ -1214,8 +1215,8 @@ fn every_request_survives() {
     let tags = |is_chosen: fn(&Request) -> bool, at| {
         numbers(requests.iter().filter(|request| is_chosen(request)).map(encode_request), at)
     };
-    let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69, 73, 74, 75, 76, 77];
-    assert_eq!(tags(|_| true, 2), first_to_without(78, &unused));
+    let unused = [9, 10, 47, 48, 49, 54, 55, 56, 57, 58, 59, 62, 63, 64, 67, 69, 73, 74, 75, 76, 77, 79];
+    assert_eq!(tags(|_| true, 2), first_to_without(80, &unused));
     assert_eq!(tags(|one| matches!(one, Request::Partition { .. }), 7), first_to_without(63, &[56, 57, 58]));
     assert_eq!(tags(|one| matches!(one, Request::Root(_)), 3), first_to(22));
     let changes = tags(|one| matches!(one, Request::Root(RootOp::ChangeTopology(_))), 4);

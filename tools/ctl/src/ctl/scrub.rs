@@ -109,7 +109,7 @@ fn write_text(out: &mut dyn Write, scrubs: &Scrubs, now_unix_ms: u64) -> io::Res
         let verified = |scrub: ScrubInfo| {
             format!("{} %{}", percent(scrub.verified), end(seconds_left(&scrub, now_unix_ms)))
         };
-        let damage = |scrub: ScrubInfo| match (scrub.damaged_chunks, scrub.repaired_chunks) {
+        let damage = |scrub: ScrubInfo| match (scrub.damaged_chunks, scrub.latest_repairs()) {
             (0, 0) => "none".to_owned(),
             (0, repaired) => format!("{repaired} repaired"),
             (left, repaired) => format!("{repaired} repaired, {left} NOT REPAIRED YET"),
@@ -137,7 +137,7 @@ mod tests {
         let mut info = info([Ok, Ok, Missing, Ok]);
         let disks = &mut info.sets[0].disks;
         let scrub = disks[1].scrub.as_mut().unwrap();
-        (scrub.completed_unix_ms, scrub.repaired_chunks) = (Some(1_000), 3);
+        (scrub.completed_unix_ms, scrub.repaired_chunks, scrub.earlier_repairs) = (Some(1_000), 5, 2);
         let scrub = disks[3].scrub.as_mut().unwrap();
         (scrub.state, scrub.damaged_chunks) = (ScrubState::Running, 1);
         let expected = "\

@@ -671,6 +671,7 @@ fn scrub_info(disk: &DiskStatus) -> Option<ScrubInfo> {
         verified_bytes: counted("scrubbed_bytes"),
         damaged_blocks: counted("scrub_damaged_blocks"),
         repaired_chunks: progress.repaired_chunks,
+        earlier_repairs: progress.earlier_repairs.unwrap_or(0),
         damaged_chunks: progress.damaged_chunks,
         error_days: progress.error_days,
     })

@@ -45,7 +45,8 @@ pub struct DiskInfo {
     pub health: HealthInfo,
     /// Whether uploads are refused for lack of space, or soon will be.
     pub fullness: FullnessInfo,
-    /// Damaged blocks and records found on the disk since its node started.
+    /// How often a damaged block or record was read on the disk since its node started. Finding and repairing
+    /// one damaged block takes several reads.
     pub damage_found: Option<u64>,
     /// A copy of `damage_found` under its former name.
     pub corruptions: Option<u64>,

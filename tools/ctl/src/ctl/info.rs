@@ -52,7 +52,7 @@ pub(super) fn run(args: InfoArgs, out: &mut Output<'_>) -> Result<Exit, CtlError
         Ok(Info { server, sharing, catalogs })
     };
     args.view.show(out, &client, with_sharing, |out, Info { server, sharing, catalogs }, rate| {
-        write_text(out, server, rate)?;
+        write_text(out, server, sharing.as_ref().map(|sharing| sharing.used_bytes), rate)?;
         if !server.remotes.is_empty() {
             writeln!(out)?;
             super::remote::overview(&server.remotes).write(out)?;
@@ -119,7 +119,13 @@ fn wait_until_safe(client: &AdminClient, limit: Duration) {
     }
 }
 
-fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>) -> io::Result<()> {
+/// `in_buckets` is the sum of the sizes of all buckets, if it is known.
+fn write_text(
+    out: &mut dyn Write,
+    info: &ServerInfo,
+    in_buckets: Option<u64>,
+    rate: Option<&RepairRate>,
+) -> io::Result<()> {
     writeln!(out, "{}: {}", verdict(info.standing()), info.summary)?;
     for concern in &info.attention {
         let mark = match concern.severity {
@@ -135,7 +141,14 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
     }
     // Sets with a storage class get lines of their own.
     let ordinary = info.sets.iter().filter(|set| set.class.is_none());
-    writeln!(out, "space: {}", space(&Capacity::of_sets(ordinary)))?;
+    let capacity = Capacity::of_sets(ordinary);
+    match in_buckets {
+        Some(bytes) => {
+            writeln!(out, "space: {} stored; {}", ByteSize(bytes), available(&capacity))?;
+            other_use(info, bytes).iter().try_for_each(|text| writeln!(out, "other use: {text}"))?;
+        }
+        None => writeln!(out, "space: {}", space(&capacity))?,
+    }
     writeln!(out, "{}", backup_line(info.last_backup.as_ref(), unix_ms()))?;
     if !info.migrations.is_empty() {
         let finished = info.migrations.values().filter(|record| record.is_finished).count();
@@ -235,7 +248,7 @@ fn write_text(out: &mut dyn Write, info: &ServerInfo, rate: Option<&RepairRate>)
         0 => Ok(()),
         times => writeln!(
             out,
-            "damage found since the nodes started: {times} (`bucketsctl disk list` says on which disks)"
+            "reads that met damage since the nodes started: {times} (`bucketsctl disk list` says on which disks)"
         ),
     }
 }
@@ -272,20 +285,39 @@ fn write_machines(out: &mut dyn Write, machines: &[MachineInfo]) -> io::Result<(
     })
 }
 
+/// Describes what the disks hold beyond the `in_buckets` bytes of all buckets. Returns `None` if that is nothing.
+fn other_use(info: &ServerInfo, in_buckets: u64) -> Option<String> {
+    let all = Capacity::of_sets(&info.sets);
+    let uses = [
+        (all.used_bytes.saturating_sub(all.stored_bytes), "parity"),
+        (
+            all.stored_bytes.saturating_sub(in_buckets),
+            "snapshots, and for deleted objects whose space is not free yet",
+        ),
+    ];
+    // Chunks are padded, so a small difference is no use that anybody could find.
+    let uses = uses.iter().filter(|(bytes, _)| *bytes > in_buckets / 100);
+    let texts: Vec<String> = uses.map(|(bytes, what)| format!("{} for {what}", ByteSize(*bytes))).collect();
+    (!texts.is_empty()).then(|| texts.join("; "))
+}
+
+/// Describes the space of sets by the size of their chunks.
 fn space(capacity: &Capacity) -> String {
     let parity = if capacity.used_bytes > capacity.stored_bytes {
         format!(" ({} including parity)", ByteSize(capacity.used_bytes))
     } else {
         String::new()
     };
+    format!("{} stored{parity}; {}", ByteSize(capacity.stored_bytes), available(capacity))
+}
+
+fn available(capacity: &Capacity) -> String {
     let estimated = match capacity.unknown_disks {
         0 => String::new(),
         1 => " (estimated: 1 disk did not report)".to_owned(),
         disks => format!(" (estimated: {disks} disks did not report)"),
     };
-    let stored = ByteSize(capacity.stored_bytes);
-    let free = ByteSize(capacity.free_bytes);
-    format!("{stored} stored{parity}; {free} available for new objects{estimated}")
+    format!("{} available for new objects{estimated}", ByteSize(capacity.free_bytes))
 }
 
 /// Describes which failures a set survives. If disks share a device, the text does not promise the tolerance
@@ -380,7 +412,7 @@ mod tests {
     use buckets_tools_node::status::health_summary;
 
     fn text(info: ServerInfo) -> String {
-        written(|out| write_text(out, &health_summary::explained(info), None))
+        written(|out| write_text(out, &health_summary::explained(info), None, None))
     }
 
     #[test]
@@ -433,7 +465,7 @@ space: 384 MiB stored (768 MiB including parity); 1 GiB available for new object
             healthy.contains("\n  if a node is lost, it has to be replaced; with 1 more disk, "),
             "{healthy}"
         );
-        assert!(healthy.contains("\ndamage found since the nodes started: 12 ("), "{healthy}");
+        assert!(healthy.contains("\nreads that met damage since the nodes started: 12 ("), "{healthy}");
         let missing = [DiskCondition::Ok, DiskCondition::Ok, DiskCondition::Missing, DiskCondition::Ok];
         assert!(!text(info(missing)).contains("if a node is lost"));
     }

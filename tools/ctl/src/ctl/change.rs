@@ -235,11 +235,13 @@ pub(super) fn write_course(out: &mut dyn Write, moves: &TopologyMoves, info: &Se
 
 fn write_outcome(out: &mut dyn Write, outcome: &Outcome, is_adding: bool) -> io::Result<()> {
     if let (Some(before), Some(after)) = (outcome.capacity_before, outcome.capacity_after) {
-        match before.cmp(&after) {
+        // Dividing a shared file system among more disks changes its sum by a few bytes.
+        let is_same = before.abs_diff(after) <= before / 1000;
+        match if is_same { Ordering::Equal } else { before.cmp(&after) } {
             Ordering::Equal | Ordering::Greater if is_adding => writeln!(
                 out,
-                "the new disks add no space for objects, because each object also needs chunks on other disks, which fill up first; add \
-                 more disks at once, if possible to several nodes"
+                "the new disks add no space for objects, because they share a file system with other disks, or because each object \
+                 also needs chunks on other disks, which fill up first; add separate drives, several at once, if possible to several nodes"
             )?,
             Ordering::Equal => {}
             _ => writeln!(

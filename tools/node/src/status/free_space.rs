@@ -30,14 +30,21 @@ fn estimate(
         .filter(|(.., disk)| !disk.is_lost)
         .filter_map(|(.., disk)| Some((disk.number, usages.get(&disk.number)?.share.free_bytes)))
         .collect();
-    let mut silent: Vec<_> = active().filter(|(.., disk)| !usages.contains_key(&disk.number)).collect();
+    let mut places: BTreeMap<u16, u64> = BTreeMap::new();
+    for place in topology.partitions.iter().flat_map(|partition| &partition.places) {
+        *places.entry(place.disk).or_default() += 1;
+    }
+    // A lost disk whose places the other disks have taken over needs no space.
+    let is_silent = |disk: u16| !usages.contains_key(&disk) && places.contains_key(&disk);
+    let mut silent: Vec<_> = active().filter(|(.., disk)| is_silent(disk.number)).collect();
     let mut sharing: BTreeMap<&str, Vec<&TopologyDisk>> = BTreeMap::new();
     for (.., disk) in topology.disks().filter(|(.., disk)| usages.contains_key(&disk.number)) {
         if let Some(file_system) = file_systems.get(&disk.number) {
             sharing.entry(&file_system.id).or_default().push(disk);
         }
     }
-    for disks in sharing.values().filter(|disks| disks.len() > 1) {
+    // The last disk that reports cannot show whether it has shared its file system, so the worse case is assumed.
+    for disks in sharing.values().filter(|disks| disks.len() > 1 || usages.len() == 1) {
         // A non-reporting disk of the same size probably shares this file system too, if its node has other
         // disks on the file system, or if several nodes share the file system.
         let nodes: BTreeSet<_> = disks.iter().map(|disk| disk.endpoint.node()).collect();
@@ -56,10 +63,6 @@ fn estimate(
                     .and_modify(|free| *free -= free.saturating_sub(own) / all * (all - reporting));
             }
         }
-    }
-    let mut places: BTreeMap<u16, u64> = BTreeMap::new();
-    for place in topology.partitions.iter().flat_map(|partition| &partition.places) {
-        *places.entry(place.disk).or_default() += 1;
     }
     let others: Vec<_> =
         topology.sets.iter().map(|set| Reported::from_disks(&set.disks, usages, &places)).collect();
@@ -134,5 +137,16 @@ mod tests {
         assert_eq!(fitting_mib([1000, 2000, 2000], ["a", "b"]), 2 * 800);
         assert_eq!(fitting_mib([2000, 1000, 2000], ["a", "b"]), 2 * 800);
         assert_eq!(fitting_mib([3200, 3200, 3200], ["a", "a"]), 2 * 1000);
+    }
+
+    #[test]
+    fn no_more_fits_when_one_of_four_folders_is_left() {
+        let folder =
+            |number: u8| NewDisk { capacity_bytes: 4000 * MIB, ..new_disk(number, &format!("/d{number}")) };
+        let topology = topology("2+2", (0..4).map(folder).collect(), 4);
+        let space = DiskSpace { free_bytes: 4000 * MIB, total_bytes: 4000 * MIB };
+        let usages = [(0, DiskUsage { space, share: space, stored_bytes: 0 })].into();
+        let free = estimate(&topology, &usages, &[(0, &FileSystem::default())].into());
+        assert_eq!(topology.fitting_bytes(&free)[0], 2000 * MIB);
     }
 }

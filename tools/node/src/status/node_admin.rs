@@ -17,7 +17,7 @@ use crate::status::{
     workers,
 };
 use crate::text::age::duration;
-use crate::topology::{change, kept_chunks, recode, refusal};
+use crate::topology::{change, file_systems, kept_chunks, recode, refusal};
 use crate::volume::{FormerVolume, Volume};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use buckets_admin_api::{
@@ -464,7 +464,8 @@ impl NodeAdmin for StoreAdmin {
             }
             // Fetch the status of the disks first, because that may wait for other nodes. The checks below
             // then see the state immediately before the change.
-            let disks = self.disks().await?;
+            let status = self.store.status_of_all().await?;
+            let disks: Vec<DiskStatus> = status.sets.iter().flat_map(|set| set.disks.clone()).collect();
             let spaces = spaces_for_chunks(&disks);
             let stored = stored_bytes(&disks);
             let numbers = |is_in: fn(DiskState) -> bool| numbers_in(&self.store.topology(), &disks, is_in);
@@ -542,7 +543,8 @@ impl NodeAdmin for StoreAdmin {
             let after = match before.after(&change) {
                 Ok(after) => after,
                 Err(error) => {
-                    let why = refusal::of_plan(&error, &before);
+                    let why = refusal::of_missing_disk(&change, &error, &before, &missing)
+                        .unwrap_or_else(|| refusal::of_plan(&error, &before));
                     return Err(kept_chunks::explain_refusal(&self.store, &missing, why).await);
                 }
             };
@@ -563,7 +565,8 @@ impl NodeAdmin for StoreAdmin {
             };
             change::check_moves(&change, &moves, &after, &spaces, &missing).map_err(ObjectError::Conflict)?;
             change::check_reported(&change, &moves, &after, &spaces).map_err(ObjectError::Conflict)?;
-            moves.outcome = change::outcome(&change, &before, &after);
+            let file_systems = file_systems::find(self.store.env(), &status, &after).await;
+            moves.outcome = change::outcome(&change, &before, &after, &file_systems);
             if partitions_after_splits.is_some() {
                 (moves.generation, moves.partitions_after_splits) = (generation, partitions_after_splits);
             }

@@ -4,7 +4,7 @@
 //! connects in the same way as `bucketsctl info` did or, for the web console, with the keys of the node.
 
 use crate::config::{NodeConfig, REGION_DEFAULT};
-use crate::keys::credentials::Origin;
+use crate::keys::credentials::{ACCESS_KEY_VARIABLE, Origin, SECRET_KEY_VARIABLE};
 use crate::status::health_summary::REPLACE_COMMAND;
 use crate::text::escape::shell_word;
 use buckets_admin_api::{Concern, ServerInfo};
@@ -55,6 +55,8 @@ pub(crate) struct OwnAccess {
     invocation: Invocation,
     /// The file with root's keys, unless the command finds the keys by itself.
     credentials: Option<PathBuf>,
+    /// The variables from which the node has root's keys, if no file has the keys.
+    variables: Option<[&'static str; 2]>,
     /// The address for plain HTTP, or `None` if the node serves only HTTPS.
     http: Option<SocketAddr>,
 }
@@ -89,6 +91,11 @@ impl OwnAccess {
         OwnAccess {
             invocation: Invocation { flags, has_config: file.is_some(), needs_sudo },
             credentials,
+            variables: match origin {
+                Origin::Environment => Some([ACCESS_KEY_VARIABLE, SECRET_KEY_VARIABLE]),
+                Origin::MinioEnvironment => Some(["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]),
+                _ => None,
+            },
             http: config.serves_http.then_some(config.listen),
         }
     }
@@ -111,6 +118,22 @@ impl OwnAccess {
                 .extend(["--credentials".to_owned(), intact_copy(file, info).display().to_string()]);
         }
         invocation.complete(info, &url);
+        if let Some([user, password]) = self.variables {
+            let step = format!("in a new shell, first export {user} and {password} as for the node");
+            info.attention.iter_mut().for_each(|concern| add_step(concern, &step));
+        }
+    }
+}
+
+/// Adds `step` to the text of `concern`, if the concern has a command that connects to the server.
+fn add_step(concern: &mut Concern, step: &str) {
+    let connects = |command: &str| command.contains("bucketsctl ") && command.contains(" --endpoint ");
+    if concern.command.as_deref().is_some_and(connects) {
+        concern.detail = format!("{}; {step}", concern.detail);
+    } else if let Some((text, ending)) = concern.detail.rsplit_once(": ")
+        && connects(ending)
+    {
+        concern.detail = format!("{text} ({step}): {ending}");
     }
 }
 
@@ -221,6 +244,7 @@ mod tests {
             let access = OwnAccess {
                 invocation: Invocation { flags: Vec::new(), has_config: false, needs_sudo: false },
                 credentials: Some("/mnt/disk0/.buckets.sys/credentials.toml".into()),
+                variables: None,
                 http: http.map(|address| address.parse().unwrap()),
             };
             let mut conditions = [DiskCondition::Ok; 4];

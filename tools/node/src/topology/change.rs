@@ -1,6 +1,7 @@
 //! Converts topology changes between the admin API and the planner ([`buckets_ring::plan`]).
 
 use crate::text::size::ByteSize;
+use crate::topology::file_systems::FileSystems;
 use crate::topology::node_loss::{self, FailureDomains, live_sets};
 use crate::topology::recode::{FULL_PERCENT_MAX, recoded_sets};
 use buckets_admin_api::{
@@ -107,7 +108,12 @@ fn is_taking_away(change: &Change) -> bool {
 /// Returns the capacity and fault tolerance that a change leads to once all moves have finished. Returns
 /// `None` if the change does not alter the disks' shares of the data, or if the outcome is undecided because
 /// new disks are still waiting.
-pub(crate) fn outcome(change: &Change, before: &TopologyJson, after: &TopologyJson) -> Option<Outcome> {
+pub(crate) fn outcome(
+    change: &Change,
+    before: &TopologyJson,
+    after: &TopologyJson,
+    file_systems: &FileSystems,
+) -> Option<Outcome> {
     if !is_resizing(change) || !after.waiting_disks().is_empty() {
         return None;
     }
@@ -123,19 +129,31 @@ pub(crate) fn outcome(change: &Change, before: &TopologyJson, after: &TopologyJs
         reads: smaller(one.reads, other.reads),
         is_limited_by_space: one.is_limited_by_space || other.is_limited_by_space,
     });
-    Some(Outcome { capacity_before: capacity(before), capacity_after: capacity(after), tolerates: worst })
+    Some(Outcome {
+        capacity_before: capacity(before, file_systems),
+        capacity_after: capacity(after, file_systems),
+        tolerates: worst,
+    })
 }
 
 /// Returns how many bytes of objects fit on the disks if the disks hold nothing else, or `None` if the size
-/// of a disk is unknown.
-fn capacity(topology: &TopologyJson) -> Option<u64> {
+/// of a disk is unknown. The size of a file system is divided among the disks on it.
+fn capacity(topology: &TopologyJson, file_systems: &FileSystems) -> Option<u64> {
+    let mut disks_on: BTreeMap<&String, u64> = BTreeMap::new();
+    let active = topology.disks().filter(|(.., disk)| disk.state == MemberState::Active && !disk.is_lost);
+    for id in active.filter_map(|(.., disk)| file_systems.get(&disk.number)) {
+        *disks_on.entry(id).or_default() += 1;
+    }
+    let share = |disk: &TopologyDisk| {
+        let sharers = file_systems.get(&disk.number).and_then(|id| disks_on.get(id));
+        disk.capacity_bytes / sharers.copied().unwrap_or(1)
+    };
     let are_known = topology.disks().all(|(.., disk)| disk.capacity_bytes > 0);
     // Storage classes fill up independently of each other.
     let classes: BTreeSet<&Option<String>> = topology.sets.iter().map(|set| &set.class).collect();
     let of_class = |class: &Option<String>| -> u64 {
         let disks = topology.disks().filter(|(set, ..)| topology.sets[*set].class == *class);
-        let fitting =
-            topology.fitting_bytes(&disks.map(|(.., disk)| (disk.number, disk.capacity_bytes)).collect());
+        let fitting = topology.fitting_bytes(&disks.map(|(.., disk)| (disk.number, share(disk))).collect());
         fitting
             .into_iter()
             .zip(&topology.sets)
@@ -608,7 +626,9 @@ mod tests {
         // A fifth of the 120 GiB.
         let bytes: u64 = moves.iter().filter_map(|moved| moved.bytes_at_most).sum();
         assert!((22 * GIB..26 * GIB).contains(&bytes), "{moves:?}");
-        assert!(outcome(&change, &before, &later).unwrap().capacity_after > Some(140 * GIB));
+        assert!(
+            outcome(&change, &before, &later, &FileSystems::new()).unwrap().capacity_after > Some(140 * GIB)
+        );
 
         let change =
             Change::AddSet { disks: new_disks((4..8).map(|number| sized(number, 60)).collect()).unwrap() };
@@ -870,7 +890,8 @@ mod tests {
             let before = founded("2+2", 4, partitions);
             let disks = new_disks(vec![sized(4, 60)]).unwrap();
             let change = Change::AddDisks { set: 0, disks };
-            outcome(&change, &before, &before.after_with_splits(&change, false).unwrap()).unwrap()
+            let after = before.after_with_splits(&change, false).unwrap();
+            outcome(&change, &before, &after, &FileSystems::new()).unwrap()
         };
         let few = add(4);
         assert_eq!((few.capacity_before, few.capacity_after), (Some(120 * GIB), Some(120 * GIB)));

@@ -3,7 +3,8 @@
 use crate::text::escape::shell_word;
 use buckets_engine::api::ObjectError;
 use buckets_ring::TopologyJson;
-use buckets_ring::plan::PlanError;
+use buckets_ring::plan::{Change, PlanError};
+use std::collections::BTreeSet;
 
 /// Returns a message that explains why a change cannot be made to `topology`, and what the operator can do.
 pub(crate) fn of_plan(error: &PlanError, topology: &TopologyJson) -> String {
@@ -21,6 +22,34 @@ pub(crate) fn of_plan(error: &PlanError, topology: &TopologyJson) -> String {
         }
         PlanError::Outdated | PlanError::Moving { .. } => with_pause(why, topology),
         _ => why,
+    }
+}
+
+/// Explains why a disk that is `missing` (out of service) cannot be removed. The planner does not know which
+/// disks work, so it would advise to add a disk, or to wait for moves that need the missing disk.
+pub(crate) fn of_missing_disk(
+    change: &Change,
+    error: &PlanError,
+    topology: &TopologyJson,
+    missing: &BTreeSet<u16>,
+) -> Option<String> {
+    let Change::RemoveDisks { disks } = change else { return None };
+    let disk = topology.disk(*disks.iter().find(|disk| missing.contains(*disk))?)?;
+    let (endpoint, number) = (&disk.endpoint, disk.number);
+    match error {
+        PlanError::TooFewLeft { set, coding, .. } => Some(format!(
+            "set {set} needs {} disks for {coding}, so {endpoint} cannot be removed; bring the disk back, or mount an empty disk in \
+             its place and run `bucketsctl disk replace {}` on its machine",
+            coding.n(),
+            shell_word(endpoint.path())
+        )),
+        PlanError::Outdated | PlanError::Moving { .. } if !disk.is_lost && !topology.throttle.paused => {
+            Some(format!(
+                "an earlier change is not finished, and may be waiting for {endpoint}; bring the disk back, or declare it lost with \
+             `bucketsctl recover {number}` and then remove it"
+            ))
+        }
+        _ => None,
     }
 }
 

@@ -277,7 +277,7 @@ pub(super) fn run(args: ReplaceArgs, out: &mut Output<'_>) -> Result<Exit, CtlEr
         (Err(why), None) => {
             return Err(CtlError::Other(format!(
                 "nothing was replaced, because no node could be asked whether objects still need the lost disks ({why}); name a running \
-                 one with --endpoint, and use root's present keys; --accept-loss skips this check"
+                 one with --endpoint, and give root's present keys with --credentials, or in the variables from which the node gets them"
             )));
         }
     }

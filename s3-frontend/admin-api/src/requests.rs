@@ -39,7 +39,7 @@ pub struct LiveRequests {
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct TraceFilter {
-    /// If true, only requests with a status of 400 or higher match.
+    /// If true, only requests with a status of 400 or higher match, and DeleteObjects if it failed for a key.
     pub errors: bool,
     /// Only requests that took at least this many milliseconds match.
     pub slow_ms: u64,
@@ -49,8 +49,9 @@ pub struct TraceFilter {
     /// Only requests for this operation match. The comparison ignores case.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operation: Option<String>,
-    /// Only requests whose `BUCKET/KEY`, caller, client address or error code contains this text match, and
-    /// the request whose id is this text. The comparison ignores case.
+    /// Only requests whose `BUCKET/KEY`, caller, access key, client address or error code contains this text
+    /// match, and requests whose id or status is this text. The `failedKeys` of a request count too. The
+    /// comparison ignores case.
     pub text: String,
 }
 
@@ -76,7 +77,7 @@ pub struct LiveRequest {
     /// The object key of the request; empty if the request names no key.
     pub key: String,
     pub status: u16,
-    /// The S3 error code, if the request failed.
+    /// The S3 error code, if the request failed. For DeleteObjects, also the code of the first key that failed.
     pub error: Option<String>,
     /// Bytes of the request's body.
     pub received_bytes: u64,
@@ -92,7 +93,8 @@ pub struct LiveRequest {
     /// All waits of the request, longest first. Waits may overlap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub waits: Vec<Wait>,
-    /// The remaining fields of the audit log entry, and the `errorMessage` of a failed request.
+    /// The remaining fields of the audit log entry, the `errorMessage` of a failed request, and the first
+    /// `failedKeys` of DeleteObjects, each with its `key`, `status` and `error`.
     #[serde(flatten)]
     pub other: BTreeMap<String, serde_json::Value>,
 }

@@ -249,11 +249,14 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Records details of what the request asked for, if the audit log or the bucket's access log is enabled.
-    /// The details must not contain secrets.
+    /// Records details of what the request asked for, if the audit log or the bucket's access log is enabled, or
+    /// if somebody watches the live trace. The details must not contain secrets.
     pub fn note_details(&self, details: impl FnOnce() -> Value) {
         let is_logged = |bucket: &BucketInfo| bucket.document(BucketDocument::Logging).is_some();
-        if self.options.audit.is_some() || self.store.look_at_bucket(self.bucket(), is_logged) == Some(true) {
+        if self.options.audit.is_some()
+            || self.options.trace.is_watched(self.context.unix_ms)
+            || self.store.look_at_bucket(self.bucket(), is_logged) == Some(true)
+        {
             self.notes.details.replace(Some(details()));
         }
     }

@@ -96,7 +96,8 @@ pub(super) fn run(
 fn line(request: &LiveRequest) -> String {
     let LiveRequest { time, node, client, caller, operation, bucket, key, status, error, request_id, .. } =
         request;
-    let what = subject(bucket, key);
+    let failed_key = request.other.get("failedKeys").and_then(|failed| failed[0]["key"].as_str());
+    let what = subject(bucket, failed_key.unwrap_or(key));
     let took = millis(request.duration_us);
     let waits = request.waits.iter().filter(|wait| wait.us >= WAIT_SHOWN_US);
     let waits = waits.map(|wait| format!("{} {}", wait.kind.label(), millis(wait.us)));
@@ -107,12 +108,17 @@ fn line(request: &LiveRequest) -> String {
     };
     let why = if why.is_empty() { why } else { format!(" ({why})") };
     let bytes = ByteSize(request.received_bytes + request.sent_bytes);
-    let who = caller.as_deref().and_then(|arn| arn.rsplit(['/', ':']).next()).unwrap_or("anonymous");
+    let field = |name: &str| request.other.get(name).and_then(Value::as_str);
+    let who = match caller {
+        Some(arn) => arn.rsplit(['/', ':']).next().unwrap_or(arn),
+        None if field("auth") == Some("failed") => field("accessKey").unwrap_or("unknown"),
+        None => "anonymous",
+    };
     let from = client.as_deref().unwrap_or("?");
     let node = if node.is_empty() { String::new() } else { format!(" {node}") };
     let status = match *status {
         500.. => Look::Bad.paint(&status.to_string()),
-        400.. => Look::Warning.paint(&status.to_string()),
+        code if code >= 400 || failed_key.is_some() => Look::Warning.paint(&status.to_string()),
         _ => status.to_string(),
     };
     let error = error.as_ref().map_or_else(String::new, |error| format!(" {error}"));

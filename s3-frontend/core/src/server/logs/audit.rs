@@ -34,6 +34,8 @@ use std::time::Duration;
 /// The maximum logged length of a client-supplied text, such as a bucket name, key or user agent, in bytes.
 /// Longer texts are truncated.
 const TEXT_BYTES_MAX: usize = 1024;
+/// The maximum number of keys that the live trace names for one DeleteObjects request.
+const FAILED_KEYS_MAX: usize = 10;
 
 /// The sender of a request, and the notes that its operation made for the audit log. A request whose
 /// signature was refused has no `Sender`.
@@ -150,7 +152,10 @@ struct Line<'a> {
     details: Option<&'a Value>,
     status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<&'static str>,
+    error: Option<&'a str>,
+    /// The first keys that DeleteObjects could not delete. They are only included in the live trace.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    failed_keys: Vec<FailedKey<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     decided_by: Option<Cow<'static, str>>,
     received_bytes: u64,
@@ -165,6 +170,22 @@ struct Line<'a> {
     waits: Vec<Wait>,
     #[serde(skip_serializing_if = "Option::is_none")]
     user_agent: Option<&'a str>,
+}
+
+/// A key that DeleteObjects could not delete, although the request has the status 200.
+#[derive(Serialize)]
+struct FailedKey<'a> {
+    key: &'a str,
+    status: u64,
+    error: &'a str,
+}
+
+impl<'a> FailedKey<'a> {
+    /// Reads an entry of [`Sender::deleted`]. Returns `None` if the key was deleted.
+    fn from_entry(entry: &'a Value) -> Option<FailedKey<'a>> {
+        let error = entry["error"].as_str()?;
+        Some(FailedKey { key: cut(entry["key"].as_str()?), status: entry["status"].as_u64()?, error })
+    }
 }
 
 /// The line that is sent to clients that watch the live trace.
@@ -186,7 +207,7 @@ impl Line<'_> {
 
     /// Whether the request matches a trace filter. The filter's `text` must be in lower case.
     fn is_wanted(&self, TraceFilter { errors, slow_ms, bucket, operation, text }: &TraceFilter) -> bool {
-        (!errors || self.status >= 400)
+        (!errors || self.status >= 400 || !self.failed_keys.is_empty())
             && self.duration_us >= slow_ms.saturating_mul(1000)
             && bucket.as_ref().is_none_or(|bucket| bucket == self.bucket)
             && operation.as_ref().is_none_or(|name| name.eq_ignore_ascii_case(self.operation))
@@ -199,11 +220,19 @@ impl Line<'_> {
         let parts = [
             resource.as_str(),
             self.caller.unwrap_or_default(),
+            self.access_key.unwrap_or_default(),
             client.as_str(),
             self.error.unwrap_or_default(),
         ];
-        // Only a whole id matches, because a short text would occur in the ids of unrelated requests.
+        let is_of_key = |failed: &FailedKey<'_>| {
+            let resource = format!("{}/{}", self.bucket, failed.key);
+            failed.status.to_string() == text
+                || [resource.as_str(), failed.error].iter().any(|part| part.to_lowercase().contains(text))
+        };
+        // Only a whole id or status matches, because a short text would occur in those of unrelated requests.
         self.request_id.eq_ignore_ascii_case(text)
+            || self.status.to_string() == text
+            || self.failed_keys.iter().any(is_of_key)
             || parts.iter().any(|part| part.to_lowercase().contains(text))
     }
 }
@@ -265,6 +294,7 @@ pub(super) fn log_response(
         details: sender.and_then(|sender| sender.details.as_ref()),
         status: ended.status,
         error: ended.error.map(|error| error.code.name()),
+        failed_keys: Vec::new(),
         decided_by: decided.map(|decided| decided.explain(caller)),
         received_bytes: ended.received_bytes,
         sent_bytes: ended.sent_bytes,
@@ -282,7 +312,11 @@ pub(super) fn log_response(
         // The trace omits `details`, which can be long.
         let method = Some(head.method_text());
         let longest_wait = longest_wait(&waits, ended.took);
-        let line = Line { details: None, method, longest_wait, waits, ..line };
+        let deleted = sender.map_or(&[][..], Sender::deleted);
+        let failed_keys: Vec<_> =
+            deleted.iter().filter_map(FailedKey::from_entry).take(FAILED_KEYS_MAX).collect();
+        let error = line.error.or(failed_keys.first().map(|failed| failed.error));
+        let line = Line { details: None, error, failed_keys, method, longest_wait, waits, ..line };
         let http = || TracedHttp::new(head, ended.target, ended.response_head, first_byte);
         let error_message = ended.error.map(|error| cut(&error.message));
         trace.push(

@@ -458,6 +458,10 @@ fn a_site_whose_url_for_the_other_leads_to_itself_says_so_and_loses_nothing() {
         world.change(0, &SiteRequest::Add { own: Some((name_of(0), url(1))), sites: vec![new] }).expect(409);
     let expected = format!("site1 cannot reach site0 at {}: another deployment answers at its URL", url(1));
     assert!(added.text().contains(&expected), "{}", added.text());
+    assert!(world.status(0).own.is_none() && world.status(1).own.is_none());
+    world.add(0, [1]).expect(204);
+    let update = SiteRequest::Update { name: name_of(0), url: Some(url(1)), bytes_per_second_max: None };
+    world.change(1, &update).expect(204);
     world.put(1, "/other", "").expect(200);
     world.write(1, "/other/key", "body");
     world.wait(120_000);
@@ -495,6 +499,7 @@ fn a_site_corrects_its_own_url_at_the_others() {
             world.change(0, &update(0)).expect(204);
             let refused = world.change(0, &update(1)).expect(409).text();
             assert!(refused.contains("site1 keeps the former URL of site0: it cannot reach"), "{refused}");
+            assert_eq!(world.status(0).own.unwrap().url, url(0));
         }
         assert_eq!(world.status(1).others[0].address.url, url(0));
         world.put(1, "/other", "").expect(200);

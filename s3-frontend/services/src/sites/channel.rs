@@ -36,6 +36,8 @@ use std::time::Duration;
 /// responses for successful deliveries. The first builds that support sites neither send nor read this
 /// header.
 pub(super) const RECEIVER: &str = "x-buckets-receiver";
+/// The beginning of the failure of a message whose keys the receiver has refused.
+pub(super) const KEYS_REFUSED: &str = "it does not accept the keys";
 /// Maximum length of a message or response.
 pub(super) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// How long to wait for the response to a message without a large body.
@@ -285,9 +287,7 @@ impl<'a> Channel<'a> {
                 let is_key = ["SignatureDoesNotMatch", "InvalidAccessKeyId"]
                     .iter()
                     .find(|code| why.starts_with(*code));
-                return Err(is_key
-                    .map_or(why, |code| format!("it does not accept the keys ({code})"))
-                    .into());
+                return Err(is_key.map_or(why, |code| format!("{KEYS_REFUSED} ({code})")).into());
             }
         }
         let text = self

@@ -52,6 +52,7 @@ fn the_members_of_the_messages_between_sites_never_change() {
     for message in [
         r#""describe""#,
         r#""reach""#,
+        r#"{"probe": {"url": "u", "deploymentId": "d"}}"#,
         r#"{"moved": "u"}"#,
         r#""behindByBucket""#,
         r#"{"removed": [1]}"#,

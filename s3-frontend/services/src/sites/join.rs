@@ -7,12 +7,13 @@
 //! - When sites are added, this site records the new members before it asks the other sites to do so. So
 //!   repeating the command completes an interrupted addition.
 
+use super::addresses;
 use super::buckets::item_name;
 use super::channel::{Channel, target_at};
 use super::group::{self, Group, Site};
 use super::history_record;
 use super::link::{self, Link, Scope};
-use super::message::{Description, Failure, Membership, Message};
+use super::message::{Description, Failure, Membership, Message, refused};
 use crate::warehouse;
 use buckets_admin_api::{NewSite, SiteAddress, SiteRequest};
 use buckets_engine::api::{ObjectError, SITE_NUMBER_MAX};
@@ -30,19 +31,10 @@ const BYTES_PER_SECOND_MIN: u64 = 100_000;
 /// How long to wait for another site to acknowledge the message that sites were removed. A site that misses
 /// the message learns of the removal from the remaining sites.
 const REMOVED_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a site tries to reach another site for `Message::Reach`. Shorter than the timeout of the site
-/// that sent the message.
-const REACH_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long to wait for this deployment to finish cleaning up after it has left a group.
 const CLEAN_UP_TIMEOUT: Duration = Duration::from_secs(60);
-/// The format level from which a site sends `Message::Moved`.
-const MOVED_LEVEL: u16 = 12;
 /// Maximum number of conflicting names that an error message lists.
 const NAMED_MAX: usize = 5;
-
-fn refused<T>(why: impl Into<String>) -> Result<T, ObjectError> {
-    Err(ObjectError::Conflict(why.into()))
-}
 
 /// Executes an administrator's request to add, remove, update or compare sites. A refused request fails with
 /// `Conflict`.
@@ -81,6 +73,12 @@ pub(crate) async fn change(shared: &Shared, request: SiteRequest) -> Result<(), 
                     "the limit must be at least {BYTES_PER_SECOND_MIN} bytes per second"
                 ));
             }
+            let mut not_told = None;
+            if let (Some(group), Some(url), None) = (&group, &url, bytes_per_second_max)
+                && group.own.number == number
+            {
+                not_told = Box::pin(addresses::announce_move(shared, group, url)).await?;
+            }
             group::update(shared, &[], |group| {
                 let site = match group.others.iter_mut().find(|site| site.number == number) {
                     Some(site) => site,
@@ -97,11 +95,7 @@ pub(crate) async fn change(shared: &Shared, request: SiteRequest) -> Result<(), 
                 Ok(())
             })
             .await?;
-            if let (Some(group), Some(url)) = (&group, &url)
-                && group.own.number == number
-            {
-                return Box::pin(announce_move(shared, group, url)).await;
-            }
+            not_told.map_or(Ok(()), refused)?;
             // If a URL was given, schedule a comparison: data sent to the former URL may not have reached the
             // site.
             compare_all(shared, others.filter(|site| url.is_some() && site.number == number)).await
@@ -117,31 +111,12 @@ pub(crate) async fn change(shared: &Shared, request: SiteRequest) -> Result<(), 
     }
 }
 
-/// Tells the other sites to reach this site at `url`. Fails if one of them keeps the former URL.
-async fn announce_move(shared: &Shared, group: &Group, url: &str) -> Result<(), ObjectError> {
-    let own = &group.own.address.name;
-    let by_hand = format!("`bucketsctl site update {own} --url {url}`");
-    if shared.store.topology().level < MOVED_LEVEL {
-        return refused(format!(
-            "the other sites keep the former URL of {own}, because telling them needs format level {MOVED_LEVEL}: run \
-             {by_hand} at each of them"
-        ));
-    }
-    let moved = Message::Moved(url.to_owned());
-    let tell = async |site: &Site| {
-        let told = async { Channel::to(shared, site)?.ask::<()>(&moved).await };
-        let why = told.await.err()?.why;
-        let name = &site.address.name;
-        Some(format!("{name} keeps the former URL of {own}: {why}; try again, or run {by_hand} at {name}"))
-    };
-    join_all(group.others.iter().map(tell)).await.into_iter().flatten().next().map_or(Ok(()), refused)
-}
-
 /// Handles [`Message::Moved`]. The URL is tried first, so that a typo cannot break a link that works.
 pub(super) async fn follow_move(shared: &Shared, site: &Site, url: String) -> Result<(), ObjectError> {
     let mut moved = site.clone();
     moved.address.url = checked_url(&url)?;
-    if let Some(why) = unreached(shared, &Group { others: vec![moved], ..Group::default() }).await {
+    if let Some(why) = addresses::unreached(shared, &Group { others: vec![moved], ..Group::default() }).await
+    {
         return refused(format!("it cannot reach {why}"));
     }
     let name = site.address.name.clone();
@@ -351,6 +326,7 @@ async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) 
     };
     shared.env.timeout(CLEAN_UP_TIMEOUT, cleaned_up).await;
     let (group, mut channels) = plan(shared, own, sites).await?;
+    Box::pin(addresses::check_own_url(shared, &group, &channels)).await?;
     let new: BTreeSet<u8> = channels.keys().copied().collect();
     for site in group.others.iter().filter(|site| !new.contains(&site.number)) {
         let failed = |failure: Failure| {
@@ -403,36 +379,6 @@ async fn add(shared: &Shared, own: Option<(String, String)>, sites: &[NewSite]) 
         }
     }
     Ok(())
-}
-
-/// Fails if another site cannot reach some member of the group, because nothing would be copied between those
-/// two sites, in either direction. A site that does not respond is skipped:
-/// `bucketsctl site status` shows its problems.
-pub(crate) async fn check_ways_back(shared: &Shared) -> Result<(), ObjectError> {
-    let others = Group::from_shared(shared).map(|group| group.others).unwrap_or_default();
-    let ask = async |site: &Site| {
-        let why = Channel::to(shared, site).ok()?.ask::<Option<String>>(&Message::Reach).await.ok()??;
-        let name = &site.address.name;
-        Some(format!(
-            "the sites are joined, but {name} cannot reach {why}; copying starts when it can. To correct the URL, run \
-             `bucketsctl site update NAME --url URL` at {name}"
-        ))
-    };
-    join_all(others.iter().map(ask)).await.into_iter().flatten().next().map_or(Ok(()), refused)
-}
-
-/// Returns the first of the other sites that does not respond at its URL, with the reason.
-pub(super) async fn unreached(shared: &Shared, group: &Group) -> Option<String> {
-    let try_site = async |site: &Site| {
-        let described = async { Channel::to(shared, site)?.ask::<Description>(&Message::Describe).await };
-        let why = match shared.env.timeout(REACH_TIMEOUT, described).await {
-            Some(Ok(_)) => return None,
-            Some(Err(failure)) => failure.why,
-            None => "it does not answer".to_owned(),
-        };
-        Some(format!("{} at {}: {why}", site.address.name, site.address.url))
-    };
-    join_all(group.others.iter().map(try_site)).await.into_iter().flatten().next()
 }
 
 /// Records this deployment's membership in a group, or adds new sites to its existing group.

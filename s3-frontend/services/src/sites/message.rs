@@ -28,6 +28,9 @@ pub(super) enum Message {
     /// Asks whether the receiver can reach its other sites. The response is the reason why it cannot reach
     /// one, or `None` if it reaches all.
     Reach,
+    /// Asks a deployment that is about to join whether it reaches the sender, which has this id, at `url`
+    /// (level 13). The response is the reason why it does not, or `None`.
+    Probe { url: String, deployment_id: String },
     /// Tells the receiver to reach the sender at this URL from now on (level 12). The receiver refuses a URL
     /// at which the sender does not respond. The response is empty.
     Moved(String),
@@ -84,6 +87,7 @@ impl Message {
             Message::Describe
             | Message::Join(_)
             | Message::Reach
+            | Message::Probe { .. }
             | Message::Moved(_)
             | Message::Greet(_)
             | Message::Removed(_) => Flow::Unmarked,
@@ -111,6 +115,7 @@ impl Message {
             Message::Key { about, .. } => matches!(about, AboutKey::Entries(_) | AboutKey::Find(_)),
             Message::Describe
             | Message::Reach
+            | Message::Probe { .. }
             | Message::Greet(_)
             | Message::Survey { .. }
             | Message::Items(_)
@@ -238,6 +243,11 @@ impl Failure {
     pub(super) fn refusal(why: String) -> Failure {
         Failure { is_refusal: true, ..why.into() }
     }
+}
+
+/// Refuses a request to change the sites.
+pub(super) fn refused<T>(why: impl Into<String>) -> Result<T, ObjectError> {
+    Err(ObjectError::Conflict(why.into()))
 }
 
 impl From<String> for Failure {

@@ -15,6 +15,7 @@
 //! - No client request waits for another site, except a read of something that is missing at this site
 //!   ([`fetch`]).
 
+mod addresses;
 mod anti_entropy;
 pub(crate) mod birth;
 mod bucket_access;
@@ -48,12 +49,13 @@ mod status;
 mod traffic;
 mod worker;
 
+pub(crate) use addresses::check_ways_back;
 pub(crate) use bucket_removal::check_removal;
 pub(crate) use buckets::settings as bucket_settings;
 pub(crate) use deliver::deliver;
 pub(crate) use fetch::fetch;
 pub(crate) use history_record::lowest_level;
-pub(crate) use join::{change, check_ways_back};
+pub(crate) use join::change;
 pub(crate) use lww_map::count_items;
 pub(crate) use restore::report::awaits_confirmation;
 pub(crate) use restore::start::{confirm, may_lack_settings};

@@ -5,7 +5,9 @@ use super::greeting::{self, MARKS_HEADER};
 use super::group::{Group, Site};
 use super::message::{AboutKey, Differences, Failure, Message, NamedBucket};
 use super::send::Sender;
-use super::{anti_entropy, bucket_access, buckets, compare, denials, identity_push, join, status, traffic};
+use super::{
+    addresses, anti_entropy, bucket_access, buckets, compare, denials, identity_push, join, status, traffic,
+};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_engine::api::{ObjectError, VersionId};
@@ -61,6 +63,10 @@ pub(crate) async fn serve(call: &Call<'_>, body: &mut RequestBody<'_>) -> S3Resu
         (Ok(Message::Join(membership)), _) => {
             join::join(call, &membership).await.map(|()| Value::Null).map_err(Failure::from)
         }
+        (Ok(Message::Probe { url, deployment_id }), _) => {
+            let keys = (caller.access_key.as_str(), secret_key.as_str());
+            Ok(json!(Box::pin(addresses::probe(call, &url, &deployment_id, keys)).await))
+        }
         (Ok(message), Some(sender)) => Box::pin(answer(call, sender, message, body)).await,
         (Ok(_), None) => Err("it does not know this site".into()),
     };
@@ -76,9 +82,11 @@ async fn answer(
 ) -> Result<Value, Failure> {
     greeting::admit(call, site.number, call.header(MARKS_HEADER), message.flow()).await?;
     Ok(match message {
-        Message::Describe | Message::Join(_) => unreachable!("answered by the caller"),
+        Message::Describe | Message::Join(_) | Message::Probe { .. } => {
+            unreachable!("answered by the caller")
+        }
         Message::Greet(theirs) => json!(greeting::answer(call, site, &theirs).await?),
-        Message::Reach => json!(join::unreached(call, group).await),
+        Message::Reach => json!(addresses::unreached(call, group).await),
         Message::Moved(url) => join::follow_move(call, site, url).await.map(|()| Value::Null)?,
         Message::Removed(numbers) => join::remove(call, &numbers).await.map(|()| Value::Null)?,
         Message::Survey { digests, since_unix_ms, from } => {

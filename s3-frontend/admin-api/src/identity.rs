@@ -178,6 +178,12 @@ pub enum IdentityRequest {
         account: Option<String>,
         group: String,
     },
+    /// Enables a group that was disabled, so that its users have its policies again. Returns nothing.
+    EnableGroup {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
+        group: String,
+    },
     /// Removes a role with its inline policies, and so ends its sessions. Returns nothing.
     RemoveRole {
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -604,6 +610,9 @@ pub struct KeyInfo {
     #[serde(default)]
     pub is_expired: bool,
     pub is_enabled: bool,
+    /// Whether the key is refused because its user is disabled.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_user_disabled: bool,
     /// The policy document that restricts the key's permissions.
     pub policy: Option<String>,
     pub description: String,

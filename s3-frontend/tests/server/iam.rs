@@ -149,13 +149,18 @@ fn an_access_key_that_has_expired_is_not_active() {
     with_server(|fixture| async move {
         let mut alice = user(&fixture, "alice", &["consoleAdmin"]).await;
         let end = fixture.env.unix_millis() + 1000;
-        identities(&fixture, json!({ "addKey": { "user": "alice", "expiresUnixMs": end } })).await;
+        let key = identities(&fixture, json!({ "addKey": { "user": "alice", "expiresUnixMs": end } })).await;
         fixture.env.sleep(Duration::from_secs(2)).await;
         let keys = alice.query("iam", "ListAccessKeys", &[]).await.expect(200);
         // The active key is the one that was created together with the user and has the user's name.
         assert_eq!(keys.elements("Status"), ["Expired", "Active"]);
         let listed = identities(&fixture, json!({ "listKeys": { "user": "alice" } })).await;
         assert_eq!([&listed[0]["isExpired"], &listed[1]["isExpired"]], [&json!(true), &json!(false)]);
+        let [access_key, secret_key] = ["accessKey", "secretKey"].map(|name| key[name].as_str().unwrap());
+        let refused =
+            fixture.client_of(access_key, secret_key).await.query("sts", "GetSessionToken", &[]).await;
+        let message = refused.expect_error(403, "InvalidClientTokenId").element("Message");
+        assert_eq!(message.as_deref(), Some("The access key has expired."));
     });
 }
 

@@ -299,6 +299,9 @@ async fn serve(call: &Call<'_>, request: IdentityRequest) -> AdminResult<Option<
         IdentityRequest::RemoveGroup { group, .. } => {
             change(call, |edit| edit.delete_group(account, &group)).await?;
         }
+        IdentityRequest::EnableGroup { group, .. } => {
+            change(call, |edit| edit.set_group_disabled(account, &group, false)).await?;
+        }
         IdentityRequest::RemoveRole { name, .. } => {
             change(call, |edit| edit.delete_role(account, &name)).await?;
         }
@@ -461,6 +464,7 @@ fn action_of(request: &IdentityRequest) -> Action {
         IdentityRequest::RemoveFromGroup { .. } | IdentityRequest::RemoveGroup { .. } => {
             Action::RemoveUserFromGroup
         }
+        IdentityRequest::EnableGroup { .. } => Action::EnableGroup,
         IdentityRequest::ListPolicies { .. } => Action::ListUserPolicies,
         IdentityRequest::PutPolicy { .. } => Action::CreatePolicy,
         IdentityRequest::RemovePolicy { .. } => Action::DeletePolicy,
@@ -493,6 +497,7 @@ fn account_of(request: &IdentityRequest) -> Option<&str> {
         | IdentityRequest::AddToGroup { account, .. }
         | IdentityRequest::RemoveFromGroup { account, .. }
         | IdentityRequest::RemoveGroup { account, .. }
+        | IdentityRequest::EnableGroup { account, .. }
         | IdentityRequest::RemoveRole { account, .. }
         | IdentityRequest::ListPolicies { account }
         | IdentityRequest::PutPolicy { account, .. }
@@ -673,6 +678,11 @@ pub(super) async fn key_infos(
         let lapses_unix_ms = owner.and_then(|owner| owner.lapses_unix_ms(records, level));
         [key.expires_unix_ms, lapses_unix_ms].into_iter().flatten().any(|end| end <= call.context.unix_ms)
     };
+    let is_user_disabled = |key: &AccessKey| {
+        let user =
+            key.user.as_ref().and_then(|(name, _)| get_of_account::<User>(records, &key.account, name));
+        user.is_some_and(|user| user.is_disabled)
+    };
     let info = found.into_iter().zip(last_uses).map(|((access_key, key), last_used_unix_ms)| KeyInfo {
         access_key,
         user: person::name_of_owner(records, &key),
@@ -681,6 +691,7 @@ pub(super) async fn key_infos(
         expires_unix_ms: key.expires_unix_ms,
         is_expired: is_expired(&key),
         is_enabled: !key.is_disabled,
+        is_user_disabled: is_user_disabled(&key),
         policy: key.policy.map(|text| call.policy_as_written(&text, PolicyKind::Session)),
         description: key.description,
     });

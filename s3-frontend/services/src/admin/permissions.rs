@@ -11,7 +11,7 @@ use buckets_s3_core::server::call::Call;
 
 /// The admin actions that members of accounts other than the default account may also use, because these
 /// actions concern only their own account.
-pub(super) const OF_ACCOUNTS: [Action; 20] = [
+pub(super) const OF_ACCOUNTS: [Action; 21] = [
     Action::AddUserToGroup,
     Action::AttachUserOrGroupPolicy,
     Action::CreatePolicy,
@@ -21,6 +21,7 @@ pub(super) const OF_ACCOUNTS: [Action; 20] = [
     Action::DeletePolicy,
     Action::DeleteUser,
     Action::DisableUser,
+    Action::EnableGroup,
     Action::EnableUser,
     Action::ForkBucket,
     Action::GetPolicy,

@@ -310,7 +310,8 @@ impl NotificationRules {
             rule.check_events(is_as_minio)?;
             rule.check_filters(is_as_minio)?;
             let Some(target) = find_target(&rule.arn) else {
-                let message = "Unable to validate the following destination configurations";
+                let message = "Unable to validate the following destination configurations: there is no target \
+                               with this name that the bucket's account may use";
                 return Err(S3Error::invalid_argument(message, KINDS[rule.kind].1, &rule.arn));
             };
             rule.bind_to(&target);

@@ -187,7 +187,9 @@ impl Callers {
         let is_expired = self.is_expired(&found.0, unix_ms);
         match token {
             Some(_) if is_expired => Err(Code::ExpiredToken.into()),
-            None if is_expired => Err(unknown(access_key)),
+            None if is_expired => {
+                Err(S3Error { message: "The access key has expired.".into(), ..unknown(access_key) })
+            }
             _ => Ok(found),
         }
     }

@@ -91,6 +91,10 @@ impl From<S3Error> for QueryError {
         const INVALID_TOKEN: &str = "The security token included in the request is invalid.";
         const EXPIRED_TOKEN: &str = "The security token included in the request is expired";
         let (status, code) = match error.code {
+            // A message that differs from the usual one says why the key is refused.
+            Code::InvalidAccessKeyId if error.message != S3Error::from(error.code).message => {
+                (403, "InvalidClientTokenId")
+            }
             Code::InvalidAccessKeyId | Code::InvalidToken => {
                 return QueryError::new(403, "InvalidClientTokenId", INVALID_TOKEN);
             }

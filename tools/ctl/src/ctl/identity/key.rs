@@ -170,6 +170,8 @@ pub(in crate::ctl) fn run(command: KeyCommand, out: &mut Output<'_>) -> Result<E
 fn state_of(key: &KeyInfo) -> &'static str {
     if key.is_expired {
         "expired"
+    } else if key.is_enabled && key.is_user_disabled {
+        "user disabled"
     } else if key.is_enabled {
         "enabled"
     } else {
@@ -223,6 +225,7 @@ mod tests {
             expires_unix_ms: None,
             is_expired: false,
             is_enabled: true,
+            is_user_disabled: false,
             policy: None,
             description: "Anna's\r\u{1b}[2Klaptop".to_owned(),
         };

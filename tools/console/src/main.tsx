@@ -11,8 +11,10 @@ import { connectTabs, stopAskingTabs } from "./session/tabs";
 import { App } from "./shell/app";
 import { theme } from "./theme";
 import { queryClient } from "./ui/queries";
+import { ignoreRepeatedClicks } from "./ui/use_action";
 
 connectTabs();
+ignoreRepeatedClicks();
 if (isBackFromProvider()) stopAskingTabs();
 const root = document.getElementById("root");
 if (!root) throw new Error("index.html has no #root");

@@ -48,8 +48,13 @@ function subscribe(listener: () => void) {
   return () => removeEventListener("hashchange", follow);
 }
 
+/** The address of the page that is shown. */
+export function useAddress(): string {
+  return useSyncExternalStore(subscribe, currentHash);
+}
+
 export function useRoute(): Route {
-  const hash = useSyncExternalStore(subscribe, currentHash);
+  const hash = useAddress();
   return useMemo(() => parseRoute(hash), [hash]);
 }
 

@@ -14,6 +14,7 @@ import test_console
 from bucketsd import BINARIES, Bucketsd, clean_environment, wait_until
 from conftest import new_bucket
 from test_console import CONSOLE, sign_in
+from test_console_dialogs import answer_question
 
 browser = test_console.browser
 page = test_console.page
@@ -157,9 +158,9 @@ def test_the_console_asks_before_rules_remove_something(page, server, s3, versio
     page.get_by_label("Delete objects after").fill(str(YEAR))
     save = page.get_by_role("button", name="Save")
     questions = []
-    page.once("dialog", lambda dialog: (questions.append(dialog.message), dialog.dismiss()))
-    save.click()
-    expect(page.get_by_role("alert").filter(has_text="Nothing was changed")).to_be_visible()
+    questions.append(answer_question(page, save.click, agrees=False))
+    expect(save).to_be_enabled()
+    expect(page.get_by_role("alert").filter(has_text="Nothing was changed")).to_have_count(0)
     assert "at once: 4 old versions" in questions[0] and "old enough: 2 objects (kept as old versions)" in questions[0]
     assert version_count(s3, versioned) == 6
     page.once("dialog", lambda dialog: dialog.accept())
@@ -169,9 +170,8 @@ def test_the_console_asks_before_rules_remove_something(page, server, s3, versio
 
     page.get_by_role("tab", name="General").click()
     page.get_by_role("switch", name="Versions are kept").click()
-    page.once("dialog", lambda dialog: (questions.append(dialog.message), dialog.dismiss()))
-    save.click()
-    expect(page.get_by_role("alert").filter(has_text="Nothing was changed")).to_be_visible()
+    questions.append(answer_question(page, save.click, agrees=False))
+    expect(save).to_be_enabled()
     assert "delete objects for good" in questions[1]
     assert s3.get_bucket_versioning(Bucket=versioned)["Status"] == "Enabled"
 

@@ -40,6 +40,7 @@ import type {
   ScrubChanged,
   ServerInfo,
   SharingInfo,
+  Simulation,
   SiteRequest,
   Sites,
   SlowRequest,
@@ -260,7 +261,7 @@ export function previewLifecycle(bucket: string, rules: string): Promise<Lifecyc
 /** Restores the next keys. `prefix` names one key and the folder with that name, or is empty for all keys. */
 export function restoreSnapshot(
   bucket: string,
-  range: { snapshot: string; prefix: string; dryRun: boolean; after: string | null },
+  range: { snapshot: string; prefix: string; dryRun: boolean; after: string | null; plan?: string },
 ): Promise<SnapshotChanges> {
   return askSnapshots(bucket, { restore: { ...range, isPath: true } });
 }
@@ -277,11 +278,11 @@ export const resumeLink = (name: string) => call<LinkInfo>("links/resume", { met
 export const urlOfLink = (link: LinkInfo) => (link.path ? (link.publicUrl ?? endpointUrl()) + link.path : undefined);
 
 /** The newest first. `wantsAll` adds the links of the users whom this user administers. */
-export async function listLinks(wantsAll: boolean): Promise<LinkInfo[]> {
+export async function listLinks(wantsAll: boolean, bucket?: string): Promise<LinkInfo[]> {
   const links: LinkInfo[] = [];
   let after: string | undefined;
   do {
-    const page: Links = await call("links", { query: { all: String(wantsAll), after } });
+    const page: Links = await call("links", { query: { all: String(wantsAll), bucket, after } });
     links.push(...page.links);
     after = page.next ?? undefined;
   } while (after);
@@ -306,6 +307,7 @@ interface IdentityAnswers {
   listPolicies: PolicyInfo[];
   limit: RateLimits;
   check: AccessCheck;
+  simulate: Simulation;
 }
 
 /** The parameters of each request about identities, by the name of the request. */
@@ -318,7 +320,7 @@ export function askIdentities<Name extends keyof IdentityParameters>(
   signer?: Signer,
 ): Promise<Name extends keyof IdentityAnswers ? IdentityAnswers[Name] : undefined> {
   // All of these requests are a POST, but some only read.
-  const signal = /^(list|check)/.test(name) ? AbortSignal.timeout(ANSWER_MS_MAX) : undefined;
+  const signal = /^(list|check|simulate)/.test(name) ? AbortSignal.timeout(ANSWER_MS_MAX) : undefined;
   return call("identities", { method: "POST", signal, body: JSON.stringify({ [name]: parameters }) }, signer);
 }
 

@@ -2,7 +2,7 @@
 
 import { queryOptions, useQuery } from "@tanstack/react-query";
 import { snapshotOfBucket } from "../s3/names";
-import { INTERVAL_MS, unlessRefused } from "../ui/queries";
+import { INTERVAL_MS, queryClient, unlessRefused } from "../ui/queries";
 import {
   askIdentities,
   getAllUsage,
@@ -115,6 +115,13 @@ export function useBucketRights(bucket: string, prefix = "", intervalMs = INTERV
     enabled,
   });
   return (enabled && data) || { mayUpload: enabled, mayDelete: enabled, public: null, defaultOrigins: null };
+}
+
+export const ACCESS_REPORT = "access report";
+
+/** Takes the reports of access off the page and asks for them again, so that no old report stands beside a new answer. */
+export function forgetAccessReports(): Promise<void> {
+  return queryClient.resetQueries({ queryKey: [ACCESS_REPORT] });
 }
 
 export function useBatchJobs() {

@@ -3,7 +3,7 @@ import { useDebouncedValue } from "@mantine/hooks";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../admin/client";
-import { useUsers } from "../admin/queries";
+import { forgetAccessReports, useUsers } from "../admin/queries";
 import type { AccessAnswer, AccessCheck, PolicyDraft } from "../admin/types";
 import { useBuckets } from "../s3/queries";
 import { ErrorNotice } from "../ui/error_notice";
@@ -28,6 +28,8 @@ const TYPING_MS = 500;
 interface Asked {
   user: string;
   questions: Question[];
+  /** Makes each press of “Check” a new request. */
+  atMs: number;
 }
 
 interface SimulationProps {
@@ -61,8 +63,7 @@ export function Simulation({ user: fixedUser, bucket, draft }: SimulationProps) 
     },
     enabled: asked !== undefined,
     retry: false,
-    // It has a request for each question.
-    refetchInterval: false,
+    gcTime: 0,
     // While somebody types, the answers must not vanish and come back.
     placeholderData: (before, query) => (query?.queryKey[1] === asked ? before : undefined),
   });
@@ -75,7 +76,8 @@ export function Simulation({ user: fixedUser, bucket, draft }: SimulationProps) 
       onSubmit={event => {
         event.preventDefault();
         const questions = action ? [{ label: action, action, resource: where.trim() }] : questionsAbout(where);
-        setAsked({ user, questions });
+        setAsked({ user, questions, atMs: Date.now() });
+        void forgetAccessReports();
       }}
     >
       <Group align="flex-end" gap="sm" mb="sm">

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "vitest";
-import { canChangeStatements, hasStatement, toggleStatement } from "./statements";
+import { canChangeStatements, hasStatement, mayAllowLess, toggleStatement } from "./statements";
 
 const READ = { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: "arn:aws:s3:::site/*" };
 const DENIAL = { ...READ, Effect: "Deny" };
@@ -23,4 +23,13 @@ test("a text that is no policy is left alone", () => {
     assert.ok(!canChangeStatements(text));
     assert.equal(toggleStatement(text, READ), text);
   }
+});
+
+test("only a policy that keeps its permissions and adds no denial is known to allow as much", () => {
+  const policy = (...statements: object[]) => JSON.stringify({ Statement: statements });
+  const allow = (...Action: string[]) => ({ Effect: "Allow", Action, Resource: "*" });
+  const [both, denial] = [allow("s3:*", "admin:*"), { ...allow("admin:*"), Effect: "Deny" }];
+  assert.ok(mayAllowLess(policy(both), policy(allow("s3:*"))));
+  assert.ok(mayAllowLess(policy(both), policy(both, denial)));
+  assert.ok(!mayAllowLess(policy(both, denial), policy(allow("kms:*"), allow("admin:*", "s3:*"))));
 });

@@ -38,6 +38,22 @@ export function hasDenial(text: string): boolean {
   return listOf(parse(text)?.Statement).some(statement => isRecord(statement) && statement.Effect === "Deny");
 }
 
+/** Whether the policy `after` has a denial that the policy `before` lacks. */
+export function addsDenial(before: string, after: string): boolean {
+  return lacking(before, after, "Deny");
+}
+
+/** Whether the policy `after` may allow less than the policy `before`. */
+export function mayAllowLess(before: string, after: string): boolean {
+  return addsDenial(before, after) || lacking(after, before, "Allow");
+}
+
+/** Whether `text` lacks a statement with this effect that `other` has. */
+function lacking(text: string, other: string, effect: string): boolean {
+  const statements = listOf(parse(other)?.Statement).filter(isRecord);
+  return statements.some(statement => statement.Effect === effect && !hasStatement(text, statement));
+}
+
 /** Removes the statement if the policy has it, and else adds it. A policy without statements becomes an empty text. */
 export function toggleStatement(text: string, statement: object): string {
   const policy = parse(text);

@@ -1,13 +1,16 @@
 import assert from "node:assert/strict";
-import { test, vi } from "vitest";
+import { beforeEach, test, vi } from "vitest";
 import { ServiceError } from "../aws/request";
 import { currentSession, endSession, startSession } from "../session/session";
 import { signOut } from "../shell/sign_out";
 import { sessionOf } from "../test_browser";
 import { persist } from "./transfer";
 import { addUploads, endUploads, retryUploads } from "./uploads";
+import { getVersioning } from "./versioning";
 
-vi.mock("./versioning", () => ({ isSuspended: async () => true }));
+vi.mock("./versioning");
+
+beforeEach(() => void vi.mocked(getVersioning).mockResolvedValue("off"));
 
 /** Uploads that have been sent and wait for their answer. */
 const open: SlowRequest[] = [];
@@ -50,7 +53,8 @@ const settled = () => new Promise(resolve => setTimeout(resolve));
 
 test("an upload belongs to the session that started it", async () => {
   startSession(sessionOf("alice"));
-  addUploads("photos", files, "off");
+  addUploads("photos", files);
+  await settled();
   startSession(sessionOf("bob"));
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
@@ -64,13 +68,16 @@ test("an upload belongs to the session that started it", async () => {
 
 test("what has failed can be tried again after more files were added", async () => {
   startSession(sessionOf("alice"));
-  addUploads("photos", files.slice(0, 1), "off");
+  addUploads("photos", files.slice(0, 1));
+  await settled();
   for (const sent of open.splice(0)) sent.answer(403);
   await settled();
-  addUploads("photos", files.slice(1, 2), "off");
+  addUploads("photos", files.slice(1, 2));
+  await settled();
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
   retryUploads();
+  await settled();
   assert.deepEqual(
     open.map(({ url }) => url),
     ["/photos/a"],
@@ -86,7 +93,8 @@ test.for([
 ] as const)("if conditions are refused, only a free name is written (HEAD: %i)", async ([status, again]) => {
   startSession(sessionOf("alice"));
   vi.stubGlobal("fetch", async () => new Response(null, { status }));
-  addUploads("gateway", [{ key: `name-${status}`, file }], "off");
+  addUploads("gateway", [{ key: `name-${status}`, file }]);
+  await settled();
   const [first] = open.splice(0);
   assert.ok(first?.isConditional);
   first.responseText = JSON.stringify({ code: "NotImplemented" });
@@ -107,19 +115,41 @@ test.for([
   ["suspended", 403, 0],
   ["suspended", 404, 1],
   ["suspended", 405, 1],
-  [undefined, 200, 0],
+  ["enabled", 200, 1],
 ] as const)("an upload spares the version null (versioning: %s, HEAD: %i)", async ([versioning, status, writes]) => {
   startSession(sessionOf("alice"));
   vi.stubGlobal(
     "fetch",
     async (url: string) => new Response(null, { status: url.endsWith("?versionId=null") ? status : 404 }),
   );
-  addUploads("photos", [{ key: "deleted", file }], versioning);
+  vi.mocked(getVersioning).mockResolvedValue(versioning);
+  addUploads("photos", [{ key: "deleted", file }]);
   await settled();
   assert.equal(open.length, writes);
   for (const sent of open.splice(0)) sent.succeed();
   await settled();
   await endUploads();
+  vi.unstubAllGlobals();
+});
+
+test("a file that begins after versioning was suspended replaces nothing", async () => {
+  startSession(sessionOf("alice"));
+  vi.stubGlobal("fetch", async () => new Response(null, { status: 404 }));
+  vi.mocked(getVersioning).mockResolvedValue("enabled");
+  addUploads("photos", files);
+  await settled();
+  const first = open.splice(0);
+  vi.mocked(getVersioning).mockResolvedValue("suspended");
+  const clock = vi.spyOn(performance, "now").mockReturnValue(performance.now() + 5000);
+  for (const sent of first) sent.succeed();
+  await vi.waitFor(() => assert.equal(open.length, 1));
+  assert.deepEqual(
+    [...first, ...open].map(({ isConditional }) => isConditional),
+    [false, false, false, false, true],
+  );
+  open.pop()?.succeed();
+  await settled();
+  clock.mockRestore();
   vi.unstubAllGlobals();
 });
 
@@ -148,7 +178,8 @@ test("an upload survives minutes without a server, and a refusal ends it at once
 
 test("signing out cancels uploads first", async () => {
   startSession(sessionOf("alice"));
-  addUploads("photos", files, "off");
+  addUploads("photos", files);
+  await settled();
   const sent = open.splice(0);
   assert.equal(sent.length, 4);
   await signOut();

@@ -1,13 +1,23 @@
 /**
  * The queue of uploads. They continue while the user looks at other pages.
  *
- * What must hold: in a bucket that keeps no versions, an upload replaces an object only if the user has agreed.
+ * What must hold: in a bucket that keeps no versions, an upload replaces an object only if the user has agreed. The
+ * server is asked for the versioning while the files are sent, because anybody may suspend it.
  */
 
 import { md5 } from "@noble/hashes/legacy.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { useSyncExternalStore } from "react";
-import { IF_ABSENT, isNameTaken, mayPass, ServiceError, type ServiceRequest, type Signer, send } from "../aws/request";
+import {
+  IF_ABSENT,
+  isNameTaken,
+  mayPass,
+  ServiceError,
+  type ServiceRequest,
+  type Signer,
+  send,
+  unlessHidden,
+} from "../aws/request";
 import { currentSession } from "../session/session";
 import { abortUpload, completeUpload, createUpload, listParts, type MultipartUpload } from "./multipart";
 import { numberedKey, pathOf } from "./names";
@@ -15,7 +25,7 @@ import { hasNullVersion } from "./objects";
 import { inParallel } from "./parallel";
 import { persist, sendBody } from "./transfer";
 import { forgetUnfinishedUploads, rememberUpload, unfinishedUpload } from "./unfinished";
-import { isSuspended, type Versioning } from "./versioning";
+import { getVersioning, type Versioning } from "./versioning";
 
 export type IfTaken = "replace" | "skip" | "keepBoth";
 
@@ -25,6 +35,8 @@ export interface Batch {
   ifTaken?: IfTaken;
   /** Whether the versioning of the bucket is suspended. Undefined until that is known. */
   isSuspended?: boolean;
+  /** The last request for the versioning. Its answer is undefined if the user may not read the versioning. */
+  versioning?: { askedMs: number; answer: Promise<Versioning | undefined> };
 }
 
 export interface Upload {
@@ -53,6 +65,8 @@ const PART_BYTES = 32 * 2 ** 20;
 const PARTS_MAX = 10_000;
 /** The name of a larger file is looked up first, so that the file is not sent in vain. */
 const UNCHECKED_BYTES_MAX = 2 ** 20;
+/** Files that begin within this time share one request for the versioning. */
+const VERSIONING_AGE_MS_MAX = 1000;
 const UPLOADS_AT_ONCE = 4;
 /** How often components are told about progress. */
 const NOTIFY_INTERVAL_MS = 150;
@@ -91,13 +105,10 @@ export function onUploadsFinished(listener: () => void): () => void {
   return () => finishedListeners.delete(listener);
 }
 
-/** Files that are being sent are left out. Without `versioning`, the server is asked whether it is suspended. */
-export function addUploads(bucket: string, chosen: { key: string; file: File }[], versioning?: Versioning) {
+/** Files that are being sent are left out. */
+export function addUploads(bucket: string, chosen: { key: string; file: File }[]) {
   const session = currentSession();
-  const batch: Batch = {
-    ifTaken: versioning === "enabled" ? "replace" : undefined,
-    isSuspended: versioning && versioning === "suspended",
-  };
+  const batch: Batch = {};
   const isSame = (a: File, b: File) => a.size === b.size && a.lastModified === b.lastModified;
   const isBeingSent = ({ key, file }: { key: string; file: File }) =>
     uploads.some(sent => isPending(sent) && sent.bucket === bucket && sent.key === key && isSame(sent.file, file));
@@ -216,15 +227,32 @@ async function store(upload: Upload, signal: AbortSignal): Promise<"done" | "ask
   for (;;) {
     signal.throwIfAborted();
     const { ifTaken } = upload.batch;
-    if (upload.isTaken && ifTaken !== "replace") {
+    const replaces = await mayReplace(upload, signal);
+    if (upload.isTaken && !replaces) {
       if (ifTaken === undefined) return "asking";
       await discardParts(upload);
       if (ifTaken === "skip") return "skipped";
       takeNextName(upload);
     }
-    if (await sendFile(upload, signal, ifTaken === "replace")) return "done";
+    if (await sendFile(upload, signal, replaces)) return "done";
     upload.isTaken = true;
   }
+}
+
+/** Whether the user has agreed to replace objects, or the bucket now keeps what is replaced. */
+async function mayReplace(upload: Upload, signal: AbortSignal): Promise<boolean> {
+  const { batch, bucket, session } = upload;
+  if (batch.ifTaken === "replace") return true;
+  const versioning = await persistFor(upload, signal, () => {
+    if (!batch.versioning || performance.now() - batch.versioning.askedMs > VERSIONING_AGE_MS_MAX) {
+      const answer = unlessHidden(getVersioning(bucket, what => send(session, what)));
+      batch.versioning = { askedMs: performance.now(), answer };
+    }
+    return batch.versioning.answer;
+  });
+  signal.throwIfAborted();
+  batch.isSuspended = versioning === "suspended";
+  return versioning === "enabled" && batch.ifTaken === undefined;
 }
 
 /** Leaves out the names of the other files in the queue. */
@@ -237,31 +265,30 @@ function takeNextName(upload: Upload) {
   if (uploads.some(other => other !== upload && hasSameName(other))) takeNextName(upload);
 }
 
-/** Returns false if the name is taken, and the object may not be replaced. */
-async function sendFile(upload: Upload, signal: AbortSignal, mayReplace: boolean): Promise<boolean> {
+/** Returns false if the name is taken, and the object may not be replaced. `isFree`: a lookup has found no object. */
+async function sendFile(upload: Upload, signal: AbortSignal, replaces: boolean, isFree = false): Promise<boolean> {
   const { size } = upload.file;
-  if (!mayReplace && upload.batch.isSuspended !== false && (await replacesVersion(upload, signal))) return false;
-  if (!mayReplace && size > UNCHECKED_BYTES_MAX && (await lookUp(upload, signal)) === "taken") return false;
+  if (!replaces && upload.batch.isSuspended && (await replacesVersion(upload, signal))) return false;
+  if (!replaces && size > UNCHECKED_BYTES_MAX && (await lookUp(upload, signal)) === "taken") return false;
   try {
-    await (size > PART_BYTES ? sendInParts : sendWhole)(upload, signal, mayReplace ? {} : IF_ABSENT);
+    if (size <= PART_BYTES) await sendWhole(upload, signal, replaces ? {} : IF_ABSENT);
+    // Sending the parts can take hours, so the versioning is asked again at their end.
+    else await sendInParts(upload, signal, async () => isFree || (replaces && (await mayReplace(upload, signal))));
     return true;
   } catch (error) {
     if (isNameTaken(error)) return false;
-    if (mayReplace || !(error instanceof ServiceError && error.code === "NotImplemented")) throw error;
+    if (replaces || !(error instanceof ServiceError && error.code === "NotImplemented")) throw error;
     // The store of a gateway bucket may refuse conditions, as Google does for large objects. A lookup then has to do.
     const name = await lookUp(upload, signal);
     if (name === "unknown") throw error;
-    return name === "free" && sendFile(upload, signal, true);
+    return name === "free" && sendFile(upload, signal, true, true);
   }
 }
 
 /** With suspended versioning, a write replaces the version `null`. `If-None-Match` does not protect it behind a delete marker. */
 function replacesVersion(upload: Upload, signal: AbortSignal): Promise<boolean> {
   const ask = (what: ServiceRequest) => send(upload.session, { ...what, signal });
-  return persistFor(upload, signal, async () => {
-    upload.batch.isSuspended ??= await isSuspended(upload.bucket, ask);
-    return upload.batch.isSuspended && hasNullVersion(upload, ask);
-  });
+  return persistFor(upload, signal, () => hasNullVersion(upload, ask));
 }
 
 /** Whether an object has the name of the upload. Not everybody who may upload may know that. */
@@ -302,7 +329,7 @@ async function sendWhole(upload: Upload, signal: AbortSignal, condition: Record<
   );
 }
 
-async function sendInParts(upload: Upload, signal: AbortSignal, condition: Record<string, string>) {
+async function sendInParts(upload: Upload, signal: AbortSignal, replaces: () => Promise<boolean>) {
   const { file, session } = upload;
   const { multipart, etags } = await persistFor(upload, signal, () => beginParts(upload));
   const partBytes = Math.max(PART_BYTES, Math.ceil(file.size / PARTS_MAX));
@@ -327,6 +354,7 @@ async function sendInParts(upload: Upload, signal: AbortSignal, condition: Recor
     upload.sentParts.set(number, etag);
     return etag;
   });
+  const condition = (await replaces()) ? {} : IF_ABSENT;
   await persistFor(upload, signal, () => completeUpload(session, multipart, all, condition));
   rememberUpload(upload, undefined);
 }

@@ -10,7 +10,6 @@ import {
   TextInput,
   Title,
 } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useEffect, useState } from "react";
 import { ServiceError } from "../aws/request";
 import icon from "../icon.svg";
@@ -26,6 +25,7 @@ import {
 } from "../session/sign_in";
 import { stopAskingTabs } from "../session/tabs";
 import { messageOf } from "../ui/errors";
+import { useAction } from "../ui/use_action";
 
 /** What somebody has: an access key, or a name in the LDAP directory. */
 const KINDS = {
@@ -43,7 +43,7 @@ export function SignIn() {
   const [name, setName] = useState("");
   const [secret, setSecret] = useState("");
   const [methods, setMethods] = useState<SignInMethods>();
-  const signIn = useMutation({
+  const signIn = useAction({
     mutationFn: (start: () => Promise<void>) => {
       stopAskingTabs();
       return start();

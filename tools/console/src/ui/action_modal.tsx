@@ -1,8 +1,11 @@
-import { Button, Group, Modal, Stack, TextInput } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
+import { Button, Group, Stack, TextInput } from "@mantine/core";
 import { type ReactNode, useEffect, useId, useState } from "react";
+import { Dialog } from "./dialog";
 import { ErrorNotice } from "./error_notice";
+import { announceError } from "./queries";
 import { confirmLeaving, useUnsaved } from "./unsaved";
+import { useAction } from "./use_action";
+import { useClosed } from "./use_closed";
 import { useReturnFocus } from "./use_return_focus";
 
 /** After this, a dialog can be closed although the server has not answered. */
@@ -27,7 +30,7 @@ interface ActionModalProps {
   onClose: () => void;
 }
 
-/** A dialog with one action. It is open as long as it is rendered. */
+/** A dialog with one action. It is open as long as it is rendered, and closes as a `Dialog` does. */
 export function ActionModal(props: ActionModalProps) {
   const { title, action, children, more, isDangerous, isDisabled, confirmation, size } = props;
   const { isStoppable, onConfirm, onClose } = props;
@@ -40,7 +43,13 @@ export function ActionModal(props: ActionModalProps) {
     release();
     onClose();
   };
-  const mutation = useMutation({ mutationFn: onConfirm, onSuccess: close, meta: { showsError: true } });
+  const isClosed = useClosed();
+  const mutation = useAction({
+    mutationFn: onConfirm,
+    onSuccess: close,
+    onError: error => isClosed.current && announceError(error),
+    meta: { showsError: true },
+  });
   const formId = useId();
   const [isLate, setLate] = useState(false);
   useEffect(() => {
@@ -51,7 +60,12 @@ export function ActionModal(props: ActionModalProps) {
   const isHeld = mutation.isPending && !isStoppable && !isLate;
   const isBlocked = isDisabled || (confirmation !== undefined && typed !== confirmation);
   return (
-    <Modal opened onClose={() => !isHeld && (!hasLongText || confirmLeaving()) && close()} title={title} size={size}>
+    <Dialog
+      onClose={() => !isHeld && (!hasLongText || confirmLeaving()) && close()}
+      onLeave={close}
+      title={title}
+      size={size}
+    >
       <Stack>
         <form
           id={formId}
@@ -91,6 +105,6 @@ export function ActionModal(props: ActionModalProps) {
           </Button>
         </Group>
       </Stack>
-    </Modal>
+    </Dialog>
   );
 }

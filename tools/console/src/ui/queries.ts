@@ -3,6 +3,7 @@
 import { notifications } from "@mantine/notifications";
 import { MutationCache, QueryClient } from "@tanstack/react-query";
 import { mayPass } from "../aws/request";
+import { Declined } from "./consent";
 import { isTimeout, messageOf } from "./errors";
 
 declare module "@tanstack/react-query" {
@@ -41,6 +42,11 @@ export function refresh(): Promise<void> {
   return queryClient.invalidateQueries({ predicate: query => !query.meta?.isFixed });
 }
 
+/** Shows the error of an action that has no place for it on the page. */
+export function announceError(error: unknown) {
+  if (!(error instanceof Declined)) notifications.show({ message: messageOf(error), color: "red", autoClose: 10_000 });
+}
+
 export const queryClient: QueryClient = new QueryClient({
   defaultOptions: {
     queries: {
@@ -59,8 +65,7 @@ export const queryClient: QueryClient = new QueryClient({
       if (mutation.meta?.done) notifications.show({ message: mutation.meta.done, color: "green" });
     },
     onError: (error, _variables, _result, mutation) => {
-      if (!mutation.meta?.showsError)
-        notifications.show({ message: messageOf(error), color: "red", autoClose: 10_000 });
+      if (!mutation.meta?.showsError) announceError(error);
     },
   }),
 });

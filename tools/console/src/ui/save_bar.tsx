@@ -1,8 +1,8 @@
 import { Button, Group, Stack } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { hasUnreadableNumber } from "./draft";
 import { ErrorNotice } from "./error_notice";
 import { useUnsaved } from "./unsaved";
+import { useAction } from "./use_action";
 
 interface SaveBarProps {
   /** What would be saved. */
@@ -19,7 +19,7 @@ interface SaveBarProps {
 /** Saves or discards the changes of a form. It is only there if there are some. */
 export function SaveBar({ value, isChanged, isValid = true, save, reset, what }: SaveBarProps) {
   useUnsaved(isChanged);
-  const mutation = useMutation({
+  const mutation = useAction({
     mutationFn: async () => {
       await save();
       return value;

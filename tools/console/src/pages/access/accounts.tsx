@@ -1,5 +1,4 @@
 import { Button, Group, Switch, Table, Text, TextInput } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useAccounts } from "../../admin/queries";
@@ -14,6 +13,7 @@ import { formatBytes, formatCount } from "../../ui/format";
 import { Building2, Plus } from "../../ui/icons";
 import { LimitsFields } from "../../ui/limits_fields";
 import { QuotaMeter } from "../../ui/quota_meter";
+import { useAction } from "../../ui/use_action";
 import { ListSection } from "./list_section";
 import { NewKey } from "./new_key";
 import { useOwnSecret } from "./own_secret";
@@ -49,7 +49,7 @@ function AccountRow({ account }: { account: AccountInfo }) {
   const { id, name, usage, quotaUsage } = account;
   const [isRemoving, setRemoving] = useState(false);
   const [isLimiting, setLimiting] = useState(false);
-  const block = useMutation({
+  const block = useAction({
     mutationFn: (isBlocked: boolean) =>
       askIdentities("blockPublicAccess", {
         account: id,

@@ -13,7 +13,7 @@ import { difference, setPolicies, setUsersOfGroup } from "./changes";
 import { ListSection } from "./list_section";
 import { Names } from "./names";
 import { NamesInput } from "./names_input";
-import { confirmOwnLoss } from "./own_access";
+import { confirmOwnLoss, deniesSomething } from "./own_access";
 
 export function Groups({ selected }: { selected?: string }) {
   const groups = useGroups();
@@ -105,9 +105,13 @@ function GroupDialog({ group: present, onClose }: { group?: GroupInfo; onClose: 
   const knownPolicies = usePolicies();
   const save = async () => {
     if (group) {
-      const losesPolicy = difference(group.policies, policies).removed.length > 0;
-      confirmOwnLoss({ users: losesPolicy ? group.users : difference(group.users, members).removed });
+      const { added, removed } = difference(group.policies, policies);
+      const moved = difference(group.users, members);
+      const denies = (names: string[]) => deniesSomething(names, knownPolicies.data);
+      const losers = removed.length > 0 || denies(added) ? group.users : moved.removed;
+      confirmOwnLoss({ users: denies(policies) ? [...losers, ...moved.added] : losers });
     } else {
+      if (deniesSomething(policies, knownPolicies.data)) confirmOwnLoss({ users: members });
       await createIdentity("addToGroup", { group: name.trim(), users: members });
       // If a policy cannot be attached, the dialog goes on with the group that now exists.
       setGroup({ name: name.trim(), users: members, policies: [] });

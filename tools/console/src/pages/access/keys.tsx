@@ -15,7 +15,6 @@ import {
   Tooltip,
   VisuallyHidden,
 } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useKeys, useUsers } from "../../admin/queries";
@@ -30,6 +29,7 @@ import { ErrorNotice } from "../../ui/error_notice";
 import { problemOf } from "../../ui/errors";
 import { formatDate } from "../../ui/format";
 import { KeyRound, Pencil, Plus, Trash2 } from "../../ui/icons";
+import { useAction } from "../../ui/use_action";
 import { ChangeSecret } from "./change_secret";
 import { disableWithLinks, EndingLinks } from "./ending_links";
 import { ListSection } from "./list_section";
@@ -130,7 +130,7 @@ export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
   const [isRemoving, setRemoving] = useState(false);
   const [isChanging, setChanging] = useState(false);
   const isPassword = accessKey === user;
-  const enable = useMutation({
+  const enable = useAction({
     mutationFn: async (isEnabled: boolean) => {
       const send = () => askIdentities("enableKey", { accessKey, isEnabled });
       if (!isEnabled) confirmOwnLoss({ accessKey });

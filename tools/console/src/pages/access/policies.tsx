@@ -18,6 +18,7 @@ import { formatCount } from "../../ui/format";
 import { Plus, ScrollText } from "../../ui/icons";
 import { ListSection } from "./list_section";
 import { Names } from "./names";
+import { confirmNarrowedPolicy } from "./own_access";
 
 /** The node does not count who has a built-in policy. */
 function usedBy({ isBuiltin, attachments }: PolicyInfo) {
@@ -157,6 +158,7 @@ function PolicyDialog({ policy, onClose }: { policy?: PolicyInfo; onClose: () =>
   const isBroken = !isJson(text);
   const save = async () => {
     if (!policy) return createIdentity("putPolicy", { name: name.trim(), text });
+    await confirmNarrowedPolicy(policy.name, start ?? "", text);
     const { data } = await policies.refetch({ throwOnError: true });
     const present = data?.find(found => found.name === name.trim());
     checkUnchanged(start, present?.text);

@@ -2,12 +2,14 @@ import { Autocomplete, Badge, Button, Group, Skeleton, Stack, Table, Text } from
 import { useInfiniteQuery } from "@tanstack/react-query";
 import { useEffect, useRef, useState } from "react";
 import { getAccessReport } from "../../admin/client";
+import { ACCESS_REPORT, forgetAccessReports } from "../../admin/queries";
 import type { Ability, AccessEntry, AccessHolder, Way, WayKind } from "../../admin/types";
 import { Simulation } from "../../policy/simulation";
 import { goTo, pageLink, TextLink } from "../../router";
 import { useBuckets } from "../../s3/queries";
 import { ErrorNotice } from "../../ui/error_notice";
 import { formatDate } from "../../ui/format";
+import { INTERVAL_MS, unlessRefused } from "../../ui/queries";
 import { Section } from "../../ui/section";
 
 const HOLDERS: Record<AccessHolder, string> = {
@@ -85,6 +87,7 @@ function BucketChoice({ selected }: { selected?: string }) {
       ref={form}
       onSubmit={event => {
         event.preventDefault();
+        void forgetAccessReports();
         goTo(pageLink(["access", "reach", name.trim()]));
       }}
     >
@@ -108,12 +111,13 @@ function BucketChoice({ selected }: { selected?: string }) {
 /** Without a bucket: what strangers can reach in all buckets. */
 function Report({ bucket }: { bucket?: string }) {
   const { data, error, hasNextPage, isFetching, fetchNextPage, refetch } = useInfiniteQuery({
-    queryKey: ["access-report", bucket],
+    queryKey: [ACCESS_REPORT, bucket],
     queryFn: ({ pageParam }) => getAccessReport(bucket, pageParam || undefined),
     initialPageParam: "",
     getNextPageParam: page => page.next,
-    // The server examines every policy for an answer, and an outdated answer must not be shown.
-    refetchInterval: false,
+    // The server examines every policy for an answer, so a long report is only asked again with “Show”.
+    refetchInterval: query => (query.state.data?.pages.length ?? 0) <= 1 && unlessRefused(INTERVAL_MS)(query),
+    // An outdated answer must not be shown.
     gcTime: 0,
   });
   const entries = data?.pages.flatMap(page => page.entries) ?? [];

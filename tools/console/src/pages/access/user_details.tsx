@@ -21,7 +21,7 @@ import { difference, setGroupsOfUser, setPolicies } from "./changes";
 import { EndingLinks } from "./ending_links";
 import { KeyTable } from "./keys";
 import { NamesInput } from "./names_input";
-import { confirmOwnLoss } from "./own_access";
+import { confirmOwnLoss, deniesSomething } from "./own_access";
 
 interface UserDetailsProps {
   user: UserInfo;
@@ -40,8 +40,12 @@ export function UserDetails({ user, onNewKey, onClose }: UserDetailsProps) {
   const { name } = user;
   // Only what was changed here: others may have given or taken rights since.
   const saveRights = async () => {
-    const lost = (list: "policies" | "groups") => difference(rights.start[list], rights.value[list]).removed;
-    if (lost("policies").length > 0 || lost("groups").length > 0) confirmOwnLoss({ users: [name] });
+    const ofPolicies = difference(rights.start.policies, rights.value.policies);
+    const ofGroups = difference(rights.start.groups, rights.value.groups);
+    const joined = groups.data?.filter(group => ofGroups.added.includes(group.name)) ?? [];
+    const gained = [...ofPolicies.added, ...joined.flatMap(group => group.policies)];
+    const loses = ofPolicies.removed.length + ofGroups.removed.length > 0 || deniesSomething(gained, policies.data);
+    if (loses) confirmOwnLoss({ users: [name] });
     const known = policies.data?.map(policy => policy.name);
     await setPolicies({ user: name }, rights.start.policies, rights.value.policies, known);
     await setGroupsOfUser(name, rights.start.groups, rights.value.groups);
@@ -171,8 +175,8 @@ function UserQuota({ user }: { user: UserInfo }) {
         </Text>
         {usages?.every(found => found.name !== name) && (
           <Text size="sm">
-            This user has created no bucket, so a quota here limits nothing yet. To limit what the user writes to another bucket, give
-            that bucket a quota.
+            This user has created no bucket, so a quota here limits nothing yet. To limit what the user writes to
+            another bucket, give that bucket a quota.
           </Text>
         )}
       </div>

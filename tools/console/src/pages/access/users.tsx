@@ -1,5 +1,4 @@
 import { Button, Group, PasswordInput, Switch, Table, TextInput } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { askIdentities } from "../../admin/client";
 import { useGroups, usePolicies, useUsers } from "../../admin/queries";
@@ -10,6 +9,7 @@ import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { EmptyState } from "../../ui/empty_state";
 import { Plus, UserRound, Users as UsersIcon } from "../../ui/icons";
+import { useAction } from "../../ui/use_action";
 import { disableWithLinks } from "./ending_links";
 import { ListSection } from "./list_section";
 import { Names } from "./names";
@@ -62,7 +62,7 @@ export function Users({ selected }: { selected?: string }) {
 }
 
 function UserRow({ user }: { user: UserInfo }) {
-  const enable = useMutation({
+  const enable = useAction({
     mutationFn: async (isEnabled: boolean) => {
       const send = () => askIdentities("enableUser", { name: user.name, isEnabled });
       if (!isEnabled) confirmOwnLoss({ users: [user.name] });

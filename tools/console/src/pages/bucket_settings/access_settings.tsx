@@ -1,6 +1,7 @@
 import { Button, Group, Stack, Switch, Text, Title } from "@mantine/core";
 import { useState } from "react";
 import { isJson } from "../../policy/check";
+import { describeLockout } from "../../policy/lockout";
 import { formatPolicy, PolicyEditor } from "../../policy/policy_editor";
 import { Simulation } from "../../policy/simulation";
 import { canChangeStatements, hasDenial, hasStatement, toggleStatement } from "../../policy/statements";
@@ -36,6 +37,7 @@ export function AccessSettings({ bucket }: { bucket: string }) {
         what="the bucket policy"
         load={async name => formatPolicy((await getText(name, "policy")) ?? "")}
         save={(name, text) => putDocument(name, "policy", text.trim() ? text : undefined)}
+        warn={describeLockout}
         isValid={text => !text.trim() || isJson(text)}
       >
         {(text, set) => (

@@ -6,7 +6,12 @@ import { RuleList } from "./rule_list";
 import { Setting } from "./setting";
 
 const METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE"];
-const NEW_CORS_RULE: CorsRule = { origins: ["*"], methods: ["GET", "HEAD"], headers: ["*"], exposedHeaders: ["ETag"] };
+const NEW_CORS_RULE: CorsRule = { origins: [], methods: ["GET", "HEAD"], headers: ["*"], exposedHeaders: ["ETag"] };
+
+/** A `*` gives way to a value that is typed after it, because the list would otherwise still allow everything. */
+function narrowed(values: string[]): string[] {
+  return values.filter((value, index) => value !== "*" || index === values.length - 1);
+}
 
 /** What the server does while a bucket has no rules. `origins` is `null` until the server has said it. */
 function withoutRules(origins: string[] | null): string {
@@ -39,9 +44,10 @@ export function CorsSettings({ bucket }: { bucket: string }) {
             <>
               <TagsInput
                 label="Web pages at"
+                description="Press Enter after each origin. * stands for all origins."
                 placeholder="https://www.example.com"
                 value={rule.origins}
-                onChange={origins => setRule({ ...rule, origins })}
+                onChange={origins => setRule({ ...rule, origins: narrowed(origins) })}
               />
               <Checkbox.Group label="may send" value={rule.methods} onChange={methods => setRule({ ...rule, methods })}>
                 <Group mt={6}>
@@ -54,7 +60,7 @@ export function CorsSettings({ bucket }: { bucket: string }) {
                 <TagsInput
                   label="with the headers"
                   value={rule.headers}
-                  onChange={headers => setRule({ ...rule, headers })}
+                  onChange={headers => setRule({ ...rule, headers: narrowed(headers) })}
                 />
                 <TagsInput
                   label="and read the headers"

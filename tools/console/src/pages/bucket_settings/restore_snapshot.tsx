@@ -15,7 +15,7 @@ import { Chosen, type DialogProps } from "./snapshot_dialogs";
 const TYPING_PAUSE_MS = 400;
 const VERBS: Record<KeyChange, string> = { added: "delete", changed: "replace", deleted: "restore" };
 
-/** A restore can only be started when the dry run for the typed key or folder is shown. */
+/** A restore can only be started when the dry run for the typed key or folder is shown, and does only what that has counted. */
 export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
   const [typed, setTyped] = useState("");
   const [prefix] = useDebouncedValue(typed, TYPING_PAUSE_MS);
@@ -26,7 +26,7 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
     queryKey: ["snapshot dry run", bucket, range],
     queryFn: async ({ signal }) => {
       let sum: Restored | undefined;
-      for await (sum of restorePages(bucket, { ...range, dryRun: true })) signal.throwIfAborted();
+      for await (sum of restorePages(bucket, range)) signal.throwIfAborted();
       return sum;
     },
     gcTime: 0,
@@ -35,9 +35,10 @@ export function RestoreSnapshot({ bucket, snapshot, onClose }: DialogProps) {
   });
   const plan = typed === prefix && !dryRun.isFetching && !dryRun.error ? dryRun.data : undefined;
   const restore = async () => {
+    if (!plan) return;
     let sum: Restored | undefined;
     try {
-      for await (sum of restorePages(bucket, { ...range, dryRun: false })) {
+      for await (sum of restorePages(bucket, range, plan)) {
         if (isClosed.current) break;
         setProgress(sum);
       }

@@ -17,7 +17,7 @@ interface SettingProps<T> {
   what: string;
   load: (bucket: string) => Promise<T>;
   save: (bucket: string, value: T) => Promise<void>;
-  /** Says what saving this value will remove, if anything. The user then has to confirm. */
+  /** Says what saving this value will remove or take away, if anything. The user then has to confirm. */
   warn?: (bucket: string, value: T) => Promise<string | undefined>;
   isValid?: (value: T) => boolean;
   children: (value: T, set: (value: T) => void, saved: T) => ReactNode;

@@ -1,5 +1,4 @@
 import { Accordion, Badge, Button, Group, Progress, Skeleton, Stack, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { progressOf, stateOf, taskOf } from "../../admin/batch_jobs";
 import { changeBatchJob } from "../../admin/client";
@@ -13,6 +12,7 @@ import { ErrorNotice } from "../../ui/error_notice";
 import { formatAge, formatCount } from "../../ui/format";
 import { Plus } from "../../ui/icons";
 import { Section } from "../../ui/section";
+import { useAction } from "../../ui/use_action";
 import { StartJob } from "./start_job";
 
 const JOBS_SHOWN = 10;
@@ -66,7 +66,7 @@ function Job({ job }: { job: BatchJob }) {
   const { share, text } = progressOf(job);
   const changes = changesOf(job);
   const [isCancelling, setCancelling] = useState(false);
-  const change = useMutation({ mutationFn: (what: "pause" | "resume") => changeBatchJob(what, id) });
+  const change = useAction({ mutationFn: (what: "pause" | "resume") => changeBatchJob(what, id) });
   const canResume = state === "paused" || state === "failed";
   return (
     <li>

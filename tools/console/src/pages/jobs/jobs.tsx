@@ -1,15 +1,5 @@
-import {
-  Alert,
-  Button,
-  Group,
-  SegmentedControl,
-  SimpleGrid,
-  Skeleton,
-  Stack,
-  Text,
-  TextInput,
-} from "@mantine/core";
-import { useMutation, useQuery } from "@tanstack/react-query";
+import { Alert, Button, Group, SegmentedControl, SimpleGrid, Skeleton, Stack, Text, TextInput } from "@mantine/core";
+import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { changeTopology, getMoves } from "../../admin/client";
 import { useInfo } from "../../admin/queries";
@@ -28,6 +18,7 @@ import { Section } from "../../ui/section";
 import { WorkBadge } from "../../ui/state_badge";
 import { Moves, type PlannedChange, TopologyDialog } from "../../ui/topology_dialog";
 import { UnreadableObjects } from "../../ui/unreadable_objects";
+import { useAction } from "../../ui/use_action";
 import { useDraft } from "../../ui/use_draft";
 import { BacklogSection } from "./backlogs";
 import { BatchSection } from "./batch_jobs";
@@ -172,7 +163,7 @@ function MovesSection({ info }: { info: ServerInfo }) {
     refetchInterval: unlessRefused(5000),
   });
   const [planned, setPlanned] = useState<PlannedChange>();
-  const pause = useMutation({
+  const pause = useAction({
     mutationFn: (paused: boolean) => changeTopology({ setThrottle: { paused } }, false),
   });
   return (

@@ -1,5 +1,4 @@
 import { Badge, Button, Group, SimpleGrid, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { changeScrubs } from "../../admin/client";
 import type { ScrubSummary } from "../../admin/types";
 import { Allowed } from "../../ui/allowed";
@@ -7,6 +6,7 @@ import { Figure } from "../../ui/figure";
 import { formatAge } from "../../ui/format";
 import { Pause, Play, Search } from "../../ui/icons";
 import { Section } from "../../ui/section";
+import { useAction } from "../../ui/use_action";
 
 export function ScrubSection({ summary }: { summary: ScrubSummary | null }) {
   return (
@@ -41,7 +41,7 @@ export function ScrubSection({ summary }: { summary: ScrubSummary | null }) {
 }
 
 function ScrubButtons({ state }: { state: ScrubSummary["state"] }) {
-  const change = useMutation({
+  const change = useAction({
     mutationFn: async (what: Parameters<typeof changeScrubs>[0]) => {
       const { unreached } = await changeScrubs(what);
       if (unreached.length) throw new Error(`These disks did not respond: ${unreached.join(", ")}`);

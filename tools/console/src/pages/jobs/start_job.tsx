@@ -2,9 +2,11 @@ import { Autocomplete, Checkbox, Group, Select, Switch, Text, TextInput } from "
 import { useState } from "react";
 import { startBatchJob } from "../../admin/client";
 import type { BatchAction, Objects } from "../../admin/types";
+import { confirmExposure } from "../../policy/exposure";
 import { bucketNameProblem } from "../../s3/names";
 import { useBuckets } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
+import { requireConsent } from "../../ui/consent";
 import { type Pairs, PairsEditor } from "../../ui/pairs_editor";
 
 const TAGS_MAX = 10;
@@ -41,6 +43,17 @@ export function StartJob({ onClose }: { onClose: () => void }) {
     restore: { restore: { isPath: true } },
     tag: { tag: { tags: Object.fromEntries(tags) } },
   };
+  const start = async () => {
+    const { bucket, prefix } = objects;
+    if (!dryRun && hasTarget) {
+      const paths = [{ from: prefix, to: to.prefix, isPrefix: true }];
+      await confirmExposure({ bucket, toBucket: to.bucket, isMove: kind === "move", paths });
+    }
+    if (!dryRun && kind === "tag" && tags.length === 0) {
+      requireConsent(`You have entered no tag. Remove all tags of the objects in ${bucket}/${prefix}?`);
+    }
+    await startBatchJob({ action: actions[kind], objects, dryRun });
+  };
   return (
     <ActionModal
       title="Start a batch job"
@@ -48,7 +61,7 @@ export function StartJob({ onClose }: { onClose: () => void }) {
       isDangerous={kind === "delete" && !dryRun}
       isDisabled={!isValid}
       confirmation={deletesAll && isValid ? objects.bucket : undefined}
-      onConfirm={() => startBatchJob({ action: actions[kind], objects, dryRun })}
+      onConfirm={start}
       onClose={onClose}
     >
       <ObjectsFields

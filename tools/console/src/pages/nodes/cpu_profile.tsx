@@ -1,17 +1,17 @@
 import { Button, Table, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { profileCpu } from "../../admin/client";
 import type { CpuProfile as Profile } from "../../admin/types";
 import { ErrorNotice } from "../../ui/error_notice";
 import { Download } from "../../ui/icons";
 import { saveFile } from "../../ui/save_file";
+import { useAction } from "../../ui/use_action";
 
 const SECONDS = 5;
 const FUNCTIONS_SHOWN = 10;
 
 /** Finds out which functions use the CPU of a node; without a name, of the node that answers. */
 export function CpuProfile({ node }: { node?: string }) {
-  const profile = useMutation({ mutationFn: () => profileCpu(node, SECONDS), meta: { showsError: true } });
+  const profile = useAction({ mutationFn: () => profileCpu(node, SECONDS), meta: { showsError: true } });
   return (
     <>
       <Text size="sm" mb="sm">

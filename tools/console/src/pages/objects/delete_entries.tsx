@@ -3,7 +3,7 @@ import { notifications } from "@mantine/notifications";
 import { useState } from "react";
 import { type DeletionProgress, deleteAll, deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
 import type { DeleteMarker } from "../../s3/objects";
-import { useVersioning } from "../../s3/queries";
+import { usePromisedVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
 import { messageOf } from "../../ui/errors";
 import { plural } from "../../ui/format";
@@ -24,7 +24,7 @@ interface DeleteEntriesProps {
 }
 
 export function DeleteEntries({ bucket, entries, onChange, onDone, onClose }: DeleteEntriesProps) {
-  const versioning = useVersioning(bucket);
+  const versioning = usePromisedVersioning(bucket);
   const [withVersions, setWithVersions] = useState(false);
   const [deleted, setDeleted] = useState<number>();
   const isClosed = useClosed();
@@ -34,6 +34,7 @@ export function DeleteEntries({ bucket, entries, onChange, onDone, onClose }: De
   const isRestorable = versioning.data === "enabled" && !objects.some(object => object.versionId);
 
   const confirm = async () => {
+    await versioning.recheck();
     let count = 0;
     const markers: DeleteMarker[] = [];
     const progress: DeletionProgress = {

@@ -3,7 +3,7 @@ import { useState } from "react";
 import { isMarkerReplaced } from "../../s3/delete_all";
 import type { ObjectName } from "../../s3/names";
 import { deleteObject } from "../../s3/objects";
-import { useVersioning } from "../../s3/queries";
+import { usePromisedVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
 import { baseName } from "../../ui/format";
 import { offerUndo } from "./undo_deletion";
@@ -20,9 +20,10 @@ interface DeleteObjectProps {
 
 /** Deletes an object, or one version of it. */
 export function DeleteObject({ name, isMarker, onChange, onDone, onClose }: DeleteObjectProps) {
-  const versioning = useVersioning(name.bucket);
+  const versioning = usePromisedVersioning(name.bucket);
   const [bypassesGovernance, setBypass] = useState(false);
   const confirm = async () => {
+    if (!name.versionId) await versioning.recheck();
     const isGone = isMarker && (await isMarkerReplaced(name));
     const markers = isGone ? [] : await deleteObject(name, { bypassesGovernance });
     onChange();

@@ -1,11 +1,11 @@
 import { Button } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { Download } from "../../ui/icons";
+import { useAction } from "../../ui/use_action";
 import { downloadFolder } from "./download";
 
 /** Saves the folder that is shown, with all its subfolders. */
 export function DownloadFolder({ bucket, prefix }: { bucket: string; prefix: string }) {
-  const save = useMutation({ mutationFn: () => downloadFolder(bucket, prefix) });
+  const save = useAction({ mutationFn: () => downloadFolder(bucket, prefix) });
   return (
     <Button
       variant="default"

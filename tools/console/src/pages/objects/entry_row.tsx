@@ -26,13 +26,14 @@ interface EntryRowProps {
   entry: Entry;
   prefix: string;
   isSelected: boolean;
+  hasLink: boolean;
   /** `isRange`: with all from the last one that was selected. */
   onSelect: (isRange: boolean) => void;
   /** The link to this page with other parameters. */
   link: (changes: Record<string, string | undefined>) => string;
 }
 
-export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRowProps) {
+export function EntryRow({ entry, prefix, isSelected, hasLink, onSelect, link }: EntryRowProps) {
   const isFolder = "folder" in entry;
   const key = keyOf(entry);
   // A search also finds the folders in subfolders.
@@ -66,6 +67,11 @@ export function EntryRow({ entry, prefix, isSelected, onSelect, link }: EntryRow
           <span className="ellipsis">{letters.slice(0, -END_LETTERS).join("")}</span>
           <span>{letters.slice(-END_LETTERS).join("")}</span>
         </TextLink>
+        {hasLink && (
+          <Badge size="sm" color="gray" variant="light">
+            has a link
+          </Badge>
+        )}
         {!isFolder && entry.object.isDeleteMarker && (
           <Badge size="sm" color="red" variant="light">
             deleted

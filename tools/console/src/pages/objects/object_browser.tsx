@@ -1,10 +1,9 @@
 import { Anchor, Breadcrumbs, Button, Checkbox, Group, Loader, Menu, Switch, Text, TextInput } from "@mantine/core";
-import { lazy, Suspense, useEffect, useRef, useState } from "react";
+import { lazy, Suspense, useRef, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { goTo, pageLink, replaceRoute, TextLink } from "../../router";
 import { snapshotOfBucket } from "../../s3/names";
 import type { ObjectEntry } from "../../s3/objects";
-import { useVersioning } from "../../s3/queries";
 import { addUploads } from "../../s3/uploads";
 import { EmptyState } from "../../ui/empty_state";
 import { ErrorNotice } from "../../ui/error_notice";
@@ -17,20 +16,21 @@ import { VirtualRows } from "../../ui/virtual_rows";
 import { BucketKindNote } from "../buckets/bucket_kind";
 import { BucketsLink, SettingsButton } from "../buckets/bucket_links";
 import { PublicNote } from "../buckets/public_access";
-import { objectBeside } from "./arrange";
+import { keyOf, objectBeside } from "./arrange";
 import { CreateFolder } from "./create_folder";
 import { DownloadFolder } from "./download_folder";
 import { DropArea } from "./drop_area";
 import { chosenFiles, type NamedFile } from "./dropped_files";
 import { EntryRow, idOf } from "./entry_row";
+import { LinkedFolderNote, useLinkedPaths } from "./linked_paths";
 import { PublicFolderButtons, PublicFolderNote } from "./public_folder";
 import { RewindButton, RewindNote, timeOf } from "./rewind";
 import { SearchBar } from "./search_bar";
 import { SelectionBar } from "./selection_bar";
 import { ShareFolder } from "./share_link";
 import { type FolderOptions, useFolder } from "./use_folder";
-import type { Entry } from "./use_listing";
 import { useSearch } from "./use_search";
+import { useSelection } from "./use_selection";
 
 const FolderUsageDialog = lazy(() => import("./folder_usage"));
 const ObjectDetails = lazy(() => import("./object_details"));
@@ -60,42 +60,21 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
     thisFolder.reload();
     search.reload();
   };
-  const [selected, setSelected] = useState<ReadonlyMap<string, Entry>>(new Map());
+  const view = JSON.stringify([prefix, find, withVersions, atUnixMs, searchesBelow]);
+  const selection = useSelection(entries, folderView.isLoading, view);
+  const linked = useLinkedPaths(bucket);
   const snapshot = snapshotOfBucket(bucket);
   const rights = useBucketRights(bucket, prefix);
   const mayUpload = rights.mayUpload && !isPast;
-  const versioning = useVersioning(bucket).data;
-  const lastToggled = useRef<string>(undefined);
   const [isNaming, setNaming] = useState(false);
 
   const link = (changes: Record<string, string | undefined>) =>
     pageLink(["buckets", bucket], { ...Object.fromEntries(query), ...changes });
-  // Nobody should delete what is not shown any more.
-  // biome-ignore lint/correctness/useExhaustiveDependencies: these parameters decide what is shown
-  useEffect(() => {
-    setSelected(new Map());
-    setNaming(false);
-  }, [prefix, find, withVersions, atUnixMs, searchesBelow]);
   const upload = (files: NamedFile[]) =>
     addUploads(
       bucket,
       files.map(({ path, file }) => ({ key: prefix + path, file })),
-      versioning,
     );
-  const toggle = (entry: Entry, isRange: boolean) => {
-    const isAdded = !selected.has(idOf(entry));
-    const from = isRange ? entries.findIndex(one => idOf(one) === lastToggled.current) : -1;
-    const to = entries.indexOf(entry);
-    const changed = from >= 0 ? entries.slice(Math.min(from, to), Math.max(from, to) + 1) : [entry];
-    const next = new Map(selected);
-    for (const one of changed) {
-      if (isAdded) next.set(idOf(one), one);
-      else next.delete(idOf(one));
-    }
-    setSelected(next);
-    lastToggled.current = idOf(entry);
-  };
-  const isAllSelected = entries.length > 0 && selected.size === entries.length;
   const hasNothing = entries.length === 0 && !folderView.isLoading;
   const showBeside = (step: number) => {
     const version = query.get("version");
@@ -150,6 +129,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
         <RewindNote key={`${prefix} ${atUnixMs}`} bucket={bucket} prefix={prefix} atUnixMs={atUnixMs} link={link} />
       )}
       <PublicFolderNote bucket={bucket} prefix={prefix} />
+      <LinkedFolderNote linked={linked} prefix={prefix} />
       <DropArea onFiles={mayUpload ? upload : undefined}>
         <Section p={0} className="section objects">
           <Group p="md" justify="space-between" gap="sm">
@@ -177,20 +157,18 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
             </Group>
           </Group>
           {searchesBelow && <SearchBar search={search} />}
-          {selected.size > 0 && (
-            <SelectionBar
-              bucket={bucket}
-              prefix={prefix}
-              selected={[...selected.values()]}
-              isPast={isPast}
-              onChange={reload}
-              onDone={() => {
-                setSelected(new Map());
-                reload();
-              }}
-              onClear={() => setSelected(new Map())}
-            />
-          )}
+          <SelectionBar
+            bucket={bucket}
+            prefix={prefix}
+            selected={selection.selected}
+            isPast={isPast}
+            onChange={reload}
+            onDone={() => {
+              selection.clear();
+              reload();
+            }}
+            onClear={selection.clear}
+          />
           {folderView.error !== undefined && (
             <ErrorNotice
               error={folderView.error}
@@ -213,12 +191,10 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
                 <span role="columnheader">
                   <Checkbox
                     aria-label="Select all that are loaded"
-                    checked={isAllSelected}
+                    checked={selection.isAll}
                     disabled={entries.length === 0}
-                    indeterminate={selected.size > 0 && !isAllSelected}
-                    onChange={() =>
-                      setSelected(isAllSelected ? new Map() : new Map(entries.map(entry => [idOf(entry), entry])))
-                    }
+                    indeterminate={selection.selected.length > 0 && !selection.isAll}
+                    onChange={selection.toggleAll}
                   />
                 </span>
                 <span role="columnheader" aria-sort={ariaSort("name", header.sorting)}>
@@ -243,8 +219,9 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
                       <EntryRow
                         entry={entry}
                         prefix={prefix}
-                        isSelected={selected.has(idOf(entry))}
-                        onSelect={isRange => toggle(entry, isRange)}
+                        isSelected={selection.has(entry)}
+                        hasLink={linked.has(keyOf(entry))}
+                        onSelect={isRange => selection.toggle(entry, isRange)}
                         link={link}
                       />
                     )

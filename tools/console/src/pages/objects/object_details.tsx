@@ -1,5 +1,5 @@
 import { ActionIcon, Alert, Button, Group, Skeleton, Space, Tabs, Text } from "@mantine/core";
-import { lazy, Suspense, useEffect, useState } from "react";
+import { lazy, Suspense, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { ServiceError } from "../../aws/request";
 import { folderOf, type ObjectName } from "../../s3/names";
@@ -46,9 +46,6 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
   const isDeleted = head.error instanceof ServiceError && [404, 405].includes(head.error.status);
   const shown = tab ?? (isDeleted ? "versions" : "preview");
   const [dialog, setDialog] = useState<"share" | "rename" | "transfer" | "delete">();
-  // A page of the history may show another object or version, and the dialog would act on that one.
-  // biome-ignore lint/correctness/useExhaustiveDependencies: these decide what the dialog acts on
-  useEffect(() => setDialog(undefined), [key, versionId]);
   const closeDialog = () => setDialog(undefined);
   const closeAll = () => {
     onChange();

@@ -1,15 +1,15 @@
 import { Button, Checkbox, Group, SegmentedControl, Stack, Switch, Text, TextInput, Title } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import type { ObjectName } from "../../s3/names";
 import { type ObjectHead, type Retention, setLegalHold, setRetention } from "../../s3/objects";
 import { ActionModal } from "../../ui/action_modal";
 import { ErrorNotice } from "../../ui/error_notice";
 import { formatDate } from "../../ui/format";
+import { useAction } from "../../ui/use_action";
 
 /** Retention and legal hold. The bucket needs object lock for both. */
 export function ObjectLock({ name, head }: { name: ObjectName; head: ObjectHead }) {
-  const hold = useMutation({ mutationFn: (isHeld: boolean) => setLegalHold(name, isHeld), meta: { showsError: true } });
+  const hold = useAction({ mutationFn: (isHeld: boolean) => setLegalHold(name, isHeld), meta: { showsError: true } });
   return (
     <Stack gap="xl">
       <Stack gap="sm">
@@ -32,7 +32,7 @@ function RetentionForm({ name, present }: { name: ObjectName; present?: Retentio
   const [date, setDate] = useState("");
   const [bypassesGovernance, setBypass] = useState(false);
   const [isAsking, setAsking] = useState(false);
-  const save = useMutation({
+  const save = useAction({
     mutationFn: () => setRetention(name, { mode, until: new Date(date) }, bypassesGovernance),
     meta: { showsError: true, done: "The version is protected." },
   });

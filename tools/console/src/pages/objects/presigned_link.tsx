@@ -1,5 +1,4 @@
-import { Alert, Button, Group, Modal, PasswordInput, Select, Stack, Text, Textarea } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
+import { Alert, Button, Group, PasswordInput, Select, Stack, Text, Textarea } from "@mantine/core";
 import { useState } from "react";
 import { presignRequest, ServiceError } from "../../aws/request";
 import { type ObjectName, pathOf } from "../../s3/names";
@@ -7,8 +6,10 @@ import { headObject } from "../../s3/objects";
 import { currentSession } from "../../session/session";
 import { ownKeys } from "../../session/sign_in";
 import { CopyButton } from "../../ui/copy";
+import { Dialog } from "../../ui/dialog";
 import { ErrorNotice } from "../../ui/error_notice";
 import { baseName, formatDate } from "../../ui/format";
+import { useAction } from "../../ui/use_action";
 
 const HOUR = 3600;
 const EXPIRIES = [
@@ -55,7 +56,7 @@ export function PresignedLink({ name, currentVersion, onClose }: PresignedLinkPr
   const [secretKey, setSecretKey] = useState("");
   const outlivesSession = Date.now() + seconds * 1000 > session.expiresUnixMs;
 
-  const create = useMutation({
+  const create = useAction({
     mutationFn: async (): Promise<Link> => {
       const signer = signInKey && secretKey ? await ownKeys(session, signInKey, secretKey) : session;
       const end = Date.now() + seconds * 1000;
@@ -71,7 +72,7 @@ export function PresignedLink({ name, currentVersion, onClose }: PresignedLinkPr
     apply();
   };
   return (
-    <Modal opened onClose={onClose} title={`Share ${baseName(name.key)}`}>
+    <Dialog onClose={onClose} title={`Share ${baseName(name.key)}`}>
       <form
         onSubmit={event => {
           event.preventDefault();
@@ -130,6 +131,6 @@ export function PresignedLink({ name, currentVersion, onClose }: PresignedLinkPr
           )}
         </Stack>
       </form>
-    </Modal>
+    </Dialog>
   );
 }

@@ -106,15 +106,14 @@ function Path({ bucket, start }: { bucket: string; start: string }) {
 
 export function PublicFolderButtons({ bucket, prefix }: FolderProps) {
   const policy = usePolicy(bucket)?.policy;
-  // The dialog keeps its folder, even if the browser's history leads to another one.
-  const [open, setOpen] = useState<FolderProps & { isOpening: boolean }>();
+  const [open, setOpen] = useState<{ isOpening: boolean }>();
   if (policy === undefined) return null;
   const hasOwnGrants = withPrivateFolder(policy, bucket, prefix) !== policy;
   const button = (isOpening: boolean) => (
     <Button
       variant="default"
       leftSection={isOpening ? <Globe size={16} /> : <Lock size={16} />}
-      onClick={() => setOpen({ bucket, prefix, isOpening })}
+      onClick={() => setOpen({ isOpening })}
     >
       {isOpening ? "Make public" : "Make private"}
     </Button>
@@ -124,8 +123,8 @@ export function PublicFolderButtons({ bucket, prefix }: FolderProps) {
     <>
       {prefix && !isDownloadable(policy, bucket, prefix) && button(true)}
       {prefix && hasOwnGrants && button(false)}
-      {open?.isOpening && <MakePublic {...open} onClose={onClose} />}
-      {open && !open.isOpening && <MakePrivate {...open} policy={policy} onClose={onClose} />}
+      {open?.isOpening && <MakePublic bucket={bucket} prefix={prefix} onClose={onClose} />}
+      {open && !open.isOpening && <MakePrivate bucket={bucket} prefix={prefix} policy={policy} onClose={onClose} />}
     </>
   );
 }

@@ -1,10 +1,11 @@
 import { Text, TextInput } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
 import { useState } from "react";
+import { confirmExposure } from "../../policy/exposure";
 import { renameObject } from "../../s3/move";
 import { folderOf, type ObjectName } from "../../s3/names";
 import { headObject } from "../../s3/objects";
-import { useVersioning } from "../../s3/queries";
+import { usePromisedVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
 import { nameProblem } from "./new_names";
 
@@ -21,9 +22,16 @@ export default function RenameObject({ name, onChange, onDone, onClose }: Rename
   const folder = folderOf(key);
   const present = key.slice(folder.length);
   const [typed, setTyped] = useState(present);
-  const versioning = useVersioning(bucket).data;
+  const versioning = usePromisedVersioning(bucket);
   const problem = nameProblem(typed);
   const rename = async () => {
+    await versioning.recheck();
+    await confirmExposure({
+      bucket,
+      toBucket: bucket,
+      isMove: true,
+      paths: [{ from: key, to: folder + typed, isPrefix: false }],
+    });
     await renameObject(bucket, { key, ...(await headObject(name)) }, folder + typed).catch(error => {
       onChange();
       throw error;
@@ -49,7 +57,7 @@ export default function RenameObject({ name, onChange, onDone, onClose }: Rename
       />
       <Text size="sm" c="dimmed">
         An existing object is never replaced. The URL changes with the name.
-        {(versioning === "enabled" || versioning === "suspended") &&
+        {(versioning.data === "enabled" || versioning.data === "suspended") &&
           " This bucket has versions, so the object is copied, without its lock or access control list. Old versions keep the old name."}
       </Text>
     </ActionModal>

@@ -1,13 +1,14 @@
-import { Button, Checkbox, Group, List, Loader, Modal, Stack, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
+import { Button, Checkbox, Group, List, Loader, Stack, Text } from "@mantine/core";
 import { useEffect, useRef, useState } from "react";
 import { progressOf, stateOf } from "../../admin/batch_jobs";
 import { changeBatchJob, startRewind } from "../../admin/client";
 import { changesOf } from "../../admin/rewind";
 import type { BatchJob, Objects, Rewind, RewindChanges } from "../../admin/types";
 import { goTo, pageLink } from "../../router";
+import { Dialog } from "../../ui/dialog";
 import { ErrorNotice } from "../../ui/error_notice";
 import { formatCount, formatMoment, plural } from "../../ui/format";
+import { useAction } from "../../ui/use_action";
 import { useReturnFocus } from "../../ui/use_return_focus";
 import { hasEnded, useRewindJob } from "./use_rewind_job";
 
@@ -26,7 +27,7 @@ export default function RestoreFolder({ objects, atUnixMs, onClose }: RestoreFol
   useReturnFocus();
   const [consent, setConsent] = useState(NO_CONSENT);
   const plan = useDryRun(objects, atUnixMs);
-  const start = useMutation({
+  const start = useAction({
     // Objects that were changed after the count are skipped, because nobody has agreed to undo those changes.
     mutationFn: (plannedUnixMs: number) => startRewind(objects, false, { atUnixMs, ...consent, plannedUnixMs }),
     meta: { showsError: true },
@@ -38,7 +39,7 @@ export default function RestoreFolder({ objects, atUnixMs, onClose }: RestoreFol
     changes !== undefined &&
     (changes.replaced + changes.undeleted + changes.deleted > 0 || consent.hideAdded || consent.allowWiderAccess);
   return (
-    <Modal opened onClose={() => !start.isPending && onClose()} title="Restore this folder" size="lg">
+    <Dialog onClose={() => !start.isPending && onClose()} onLeave={onClose} title="Restore this folder" size="lg">
       <Stack style={{ overflowWrap: "anywhere" }}>
         <Text size="sm">
           Everything in <b>{`${objects.bucket}/${objects.prefix}`}</b> and its subfolders becomes what it was on{" "}
@@ -87,7 +88,7 @@ export default function RestoreFolder({ objects, atUnixMs, onClose }: RestoreFol
           )}
         </Group>
       </Stack>
-    </Modal>
+    </Dialog>
   );
 }
 

@@ -1,9 +1,9 @@
 import { Button, Group, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { lazy, Suspense, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
 import { Download, FolderInput, Trash2, Undo2, X } from "../../ui/icons";
+import { useAction } from "../../ui/use_action";
 import { outermost } from "./arrange";
 import { DeleteEntries } from "./delete_entries";
 import { download, downloadFolder } from "./download";
@@ -28,18 +28,36 @@ interface SelectionBarProps {
   onClear: () => void;
 }
 
-/** What can be done with the selected entries of a folder. */
-export function SelectionBar({ bucket, prefix, selected, isPast, onChange, onDone, onClear }: SelectionBarProps) {
+type DialogKind = "transfer" | "delete";
+
+/** What can be done with the selected entries of a folder. A dialog keeps its entries while its work changes the list. */
+export function SelectionBar(props: SelectionBarProps) {
+  const { bucket, prefix, selected, onChange, onDone } = props;
+  const [dialog, setDialog] = useState<{ kind: DialogKind; entries: Entry[] }>();
+  const dialogProps = { bucket, onChange, onDone, onClose: () => setDialog(undefined) };
+  return (
+    <>
+      {selected.length > 0 && <Actions {...props} onOpen={(kind, entries) => setDialog({ kind, entries })} />}
+      {dialog?.kind === "transfer" && (
+        <Suspense>
+          <TransferEntries {...dialogProps} entries={dialog.entries} prefix={prefix} />
+        </Suspense>
+      )}
+      {dialog?.kind === "delete" && <DeleteEntries {...dialogProps} entries={dialog.entries} />}
+    </>
+  );
+}
+
+function Actions(props: SelectionBarProps & { onOpen: (kind: DialogKind, entries: Entry[]) => void }) {
+  const { bucket, prefix, selected, isPast, onChange, onDone, onClear, onOpen } = props;
   const entries = outermost(selected);
-  const [dialog, setDialog] = useState<"transfer" | "delete">();
   const mayDelete = useBucketRights(bucket, prefix).mayDelete && !isPast;
-  const close = () => setDialog(undefined);
   const objects = entries.flatMap(entry => ("object" in entry ? [entry.object] : []));
   const isDeleted = objects.length === entries.length && objects.every(one => one.isDeleteMarker && one.isLatest);
   const hasVersions = objects.some(object => object.versionId);
   // The size and the zip file of a folder would be those of the present.
   const hasPastFolders = isPast && objects.length < entries.length;
-  const save = useMutation({
+  const save = useAction({
     mutationFn: async () => {
       for (const entry of entries) {
         if ("folder" in entry) await downloadFolder(bucket, entry.folder);
@@ -47,7 +65,7 @@ export function SelectionBar({ bucket, prefix, selected, isPast, onChange, onDon
       }
     },
   });
-  const restore = useMutation({
+  const restore = useAction({
     mutationFn: async () => {
       await deleteMany(bucket, await withoutReplacedMarkers(bucket, objects));
       await reportRestored({ bucket, markers: objects });
@@ -55,7 +73,6 @@ export function SelectionBar({ bucket, prefix, selected, isPast, onChange, onDon
     onSuccess: onDone,
     onError: onChange,
   });
-  const dialogProps = { bucket, entries, onChange, onDone, onClose: close };
   const button = { size: "compact-sm", variant: "light" } as const;
   return (
     <Group px="md" pb="sm" gap="sm">
@@ -87,24 +104,18 @@ export function SelectionBar({ bucket, prefix, selected, isPast, onChange, onDon
       )}
       {/* A copy of an old version would be the current one. */}
       {!hasVersions && !isPast && (
-        <Button {...button} leftSection={<FolderInput size={14} />} onClick={() => setDialog("transfer")}>
+        <Button {...button} leftSection={<FolderInput size={14} />} onClick={() => onOpen("transfer", entries)}>
           Copy or move…
         </Button>
       )}
       {mayDelete && (
-        <Button {...button} color="red" leftSection={<Trash2 size={14} />} onClick={() => setDialog("delete")}>
+        <Button {...button} color="red" leftSection={<Trash2 size={14} />} onClick={() => onOpen("delete", entries)}>
           Delete
         </Button>
       )}
       <Button {...button} variant="subtle" color="gray" leftSection={<X size={14} />} onClick={onClear}>
         Clear selection
       </Button>
-      {dialog === "transfer" && (
-        <Suspense>
-          <TransferEntries {...dialogProps} prefix={prefix} />
-        </Suspense>
-      )}
-      {dialog === "delete" && <DeleteEntries {...dialogProps} />}
     </Group>
   );
 }

@@ -1,14 +1,15 @@
-import { Button, Checkbox, Group, Modal, Select, Stack, Text, Textarea } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
+import { Button, Checkbox, Group, Select, Stack, Text, Textarea } from "@mantine/core";
 import { useState } from "react";
 import { createLink, urlOfLink } from "../../admin/client";
 import type { LinkInfo } from "../../admin/types";
 import { pageLink, TextLink } from "../../router";
 import { type ObjectName, snapshotOfBucket } from "../../s3/names";
 import { CopyButton } from "../../ui/copy";
+import { Dialog } from "../../ui/dialog";
 import { ErrorNotice } from "../../ui/error_notice";
 import { baseName, formatDate } from "../../ui/format";
 import { Share2 } from "../../ui/icons";
+import { useAction } from "../../ui/use_action";
 import { PresignedLink } from "./presigned_link";
 
 const DAY = 86_400;
@@ -64,7 +65,7 @@ interface LastingLinkProps {
 function LastingLink({ bucket, path, onPresign, onClose }: LastingLinkProps) {
   const [expiry, setExpiry] = useState(LONGEST);
   const [follows, setFollows] = useState(false);
-  const create = useMutation({
+  const create = useAction({
     mutationFn: () => {
       const expiresSeconds = expiry === LONGEST ? null : Number(expiry);
       return createLink({ bucket, key: path, expiresSeconds, ...(follows && { follows }) });
@@ -72,7 +73,7 @@ function LastingLink({ bucket, path, onPresign, onClose }: LastingLinkProps) {
     meta: { showsError: true },
   });
   return (
-    <Modal opened onClose={onClose} title={`Share ${baseName(path) || bucket}`}>
+    <Dialog onClose={onClose} title={`Share ${baseName(path) || bucket}`}>
       {create.data ? (
         <CreatedLink link={create.data} />
       ) : (
@@ -109,7 +110,7 @@ function LastingLink({ bucket, path, onPresign, onClose }: LastingLinkProps) {
           </Stack>
         </form>
       )}
-    </Modal>
+    </Dialog>
   );
 }
 

@@ -1,9 +1,10 @@
 import { Autocomplete, SegmentedControl, Text, TextInput } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
 import { useState } from "react";
+import { confirmExposure } from "../../policy/exposure";
 import { transferAll } from "../../s3/move";
 import { bucketNameProblem } from "../../s3/names";
-import { useBuckets, useVersioning } from "../../s3/queries";
+import { useBuckets, usePromisedVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
 import { baseName, plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
@@ -35,13 +36,18 @@ export default function TransferEntries(props: TransferEntriesProps) {
   const problem = name === undefined ? undefined : nameProblem(name);
   const [done, setDone] = useState<number>();
   const buckets = useBuckets();
-  const versioning = useVersioning(bucket);
+  const versioning = usePromisedVersioning(bucket);
   const isClosed = useClosed();
   const { from, to } = newNames(entries, prefix, folderPrefix(folder, present.folder), name);
   const nowhere = toBucket === bucket ? leadsNowhere(entries, { from, to }) : undefined;
   const participle = isMove ? "moved" : "copied";
 
   const confirm = async () => {
+    if (isMove) await versioning.recheck();
+    const paths = entries
+      .map(keyOf)
+      .map(key => ({ from: key, to: to + key.slice(from.length), isPrefix: key.endsWith("/") }));
+    await confirmExposure({ bucket, toBucket, isMove, paths });
     let count = 0;
     setDone(undefined);
     const folders = entries.flatMap(entry => ("folder" in entry ? [entry.folder] : []));

@@ -1,10 +1,10 @@
 import { Button, Group, Text } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
-import { useMutation } from "@tanstack/react-query";
 import { deleteMany } from "../../s3/delete_all";
 import { hasObject, listBelow } from "../../s3/objects";
 import { inParallel } from "../../s3/parallel";
 import { plural } from "../../ui/format";
+import { useAction } from "../../ui/use_action";
 
 /** Long enough to notice a mistake. Later, deleted objects can still be restored one by one. */
 const SHOWN_MS = 20_000;
@@ -27,7 +27,7 @@ export function offerUndo(deletion: Deletion, reload: () => void) {
 
 function Undo({ deletion, onDone, onEnd }: { deletion: Deletion; onDone: () => void; onEnd: () => void }) {
   const { bucket, markers } = deletion;
-  const undo = useMutation({
+  const undo = useAction({
     mutationFn: async () => {
       await deleteMany(bucket, markers);
       await reportRestored(deletion);

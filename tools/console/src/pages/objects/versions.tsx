@@ -1,5 +1,5 @@
 import { ActionIcon, Badge, Button, Group, Skeleton, Table, Text, Tooltip } from "@mantine/core";
-import { useMutation, useQuery } from "@tanstack/react-query";
+import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { restoreVersion } from "../../s3/copy";
@@ -8,6 +8,7 @@ import { listObjects, type ObjectEntry } from "../../s3/objects";
 import { ErrorNotice } from "../../ui/error_notice";
 import { formatBytes, formatDate } from "../../ui/format";
 import { Download, History, Trash2 } from "../../ui/icons";
+import { useAction } from "../../ui/use_action";
 import { DeleteObject } from "./delete_object";
 import { download } from "./download";
 
@@ -31,7 +32,7 @@ export function Versions({ name: { bucket, key }, onChange, onRestore }: Version
   });
   const { mayUpload, mayDelete } = useBucketRights(bucket, folderOf(key));
   const [deleted, setDeleted] = useState<ObjectEntry>();
-  const restore = useMutation({
+  const restore = useAction({
     mutationFn: (version: ObjectEntry) => restoreVersion({ bucket, key, versionId: version.versionId }),
     onSuccess: onChange,
     meta: { done: "The version was restored: it is the current one again." },

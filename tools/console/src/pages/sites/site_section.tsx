@@ -1,5 +1,4 @@
 import { Alert, Badge, Button, Stack, Text } from "@mantine/core";
-import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 import { changeSites } from "../../admin/client";
 import type { OtherSite, SiteComparison } from "../../admin/types";
@@ -7,13 +6,14 @@ import { Allowed } from "../../ui/allowed";
 import { Facts } from "../../ui/facts";
 import { formatAge, formatBytes, formatCount, formatDuration, plural } from "../../ui/format";
 import { Section } from "../../ui/section";
+import { useAction } from "../../ui/use_action";
 import { ChangeSite, RemoveSite } from "./site_dialogs";
 
 export function SiteSection({ site }: { site: OtherSite }) {
   const { name, url } = site.address;
   const [dialog, setDialog] = useState<"change" | "remove">();
   const close = () => setDialog(undefined);
-  const compare = useMutation({
+  const compare = useAction({
     mutationFn: () => changeSites({ compare: { name } }),
     meta: { done: `The comparison with ${name} runs in the background.` },
   });

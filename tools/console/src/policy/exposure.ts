@@ -1,0 +1,98 @@
+/** Asks before objects get names that strangers can reach, or leave such names. Public rules and links belong to names. */
+
+import { getBucketRights, listLinks } from "../admin/client";
+import type { LinkInfo } from "../admin/types";
+import { getText } from "../s3/documents";
+import { snapshotOfBucket } from "../s3/names";
+import { requireConsent } from "../ui/consent";
+import { isDenied } from "../ui/errors";
+import { grantsOf, isDownloadable } from "./public_folders";
+
+export interface Transfer {
+  bucket: string;
+  toBucket: string;
+  isMove: boolean;
+  /** The present and the new names. With `isPrefix`, they stand for all keys that begin with them. */
+  paths: { from: string; to: string; isPrefix: boolean }[];
+}
+
+/** What opens the objects of a bucket to people without a key, as far as the user may know it. */
+export interface Openings {
+  policy?: string;
+  /** Whether the bucket is public in a way that the user may not read. */
+  isPartlyPublic?: boolean;
+  links: Pick<LinkInfo, "key" | "sharesOneContent">[];
+}
+
+/** More sentences do not fit into the browser's question. */
+const SENTENCES_MAX = 5;
+
+/** Throws if the user declines. */
+export async function confirmExposure(transfer: Transfer): Promise<void> {
+  const { bucket, toBucket } = transfer;
+  const target = await openingsOf(toBucket);
+  const sentences = describeExposure(transfer, bucket === toBucket ? target : await openingsOf(bucket), target);
+  if (sentences.length === 0) return;
+  const others = sentences.length - SENTENCES_MAX;
+  const lines = [...sentences.slice(0, SENTENCES_MAX), ...(others > 0 ? [`And ${others} more.`] : [])];
+  requireConsent(`${lines.join("\n")}\n\nContinue?`);
+}
+
+async function openingsOf(bucket: string): Promise<Openings> {
+  if (snapshotOfBucket(bucket)) return { links: [] };
+  const ifDenied = <T>(answer: Promise<T>, instead: () => Promise<T>) =>
+    answer.catch(error => (isDenied(error) ? instead() : Promise.reject(error)));
+  const [links, rules] = await Promise.all([
+    ifDenied(listLinks(true, bucket), () => listLinks(false, bucket)),
+    ifDenied<Omit<Openings, "links">>(
+      getText(bucket, "policy").then(policy => ({ policy })),
+      async () => ({ isPartlyPublic: ((await getBucketRights(bucket, "")).public ?? "none") !== "none" }),
+    ),
+  ]);
+  return { ...rules, links };
+}
+
+/** Whether a link to the file or folder `linked` leads to `key`. */
+export function leadsTo(linked: string, key: string): boolean {
+  return linked === key || (/(^|\/)$/.test(linked) && key.startsWith(linked));
+}
+
+/** Says who can reach the objects afterwards but cannot now, and what stays with the former names. */
+export function describeExposure(transfer: Transfer, source: Openings, target: Openings): string[] {
+  const { bucket, toBucket, isMove, paths } = transfer;
+  const staysInBucket = bucket === toBucket;
+  const sentences = paths.flatMap(({ from, to, isPrefix }) => {
+    const publicAt = ({ policy }: Openings, name: string, path: string) =>
+      grantsOf(policy, name, path).filter(({ reach, start }) => isPrefix || reach !== "part" || start === path);
+    const linksAt = ({ links }: Openings, path: string) =>
+      links.filter(({ key }) => leadsTo(key, path) || (isPrefix && key.startsWith(path)));
+    const [before, after] = [publicAt(source, bucket, from), publicAt(target, toBucket, to)];
+    const hadBefore = (ability: string) =>
+      ability === "read"
+        ? isDownloadable(source.policy, bucket, from)
+        : before.some(({ reach, abilities }) => reach === "whole" && abilities.some(had => had === ability));
+    const opened = after.filter(({ abilities }) => !abilities.every(hadBefore));
+    const said = opened.map(({ reach, start }) =>
+      reach === "unclear"
+        ? `The policy of ${toBucket} may open the new names to anybody, depending on its conditions.`
+        : `${toBucket}/${start} is public: strangers can reach what arrives there.`,
+    );
+    if (target.isPartlyPublic) said.push(`Parts of ${toBucket} are public, and you may not see which.`);
+    for (const { key, sharesOneContent } of linksAt(target, to)) {
+      if (sharesOneContent || (staysInBucket && leadsTo(key, from))) continue;
+      said.push(`${toBucket}/${key} has a link: everybody who has the link can read what arrives there.`);
+    }
+    if (!isMove) return said;
+    for (const { start } of before.filter(({ start }) => start.startsWith(from) || `${start}/` === from)) {
+      said.push(
+        `The name ${bucket}/${start} stays public: its public URLs stop working, and whatever gets that name later is public.`,
+      );
+    }
+    for (const { key, sharesOneContent } of linksAt(source, from).filter(({ key }) => key.startsWith(from))) {
+      const later = sharesOneContent ? "" : ", and shares whatever gets that name later";
+      said.push(`The link to ${bucket}/${key} stays with the former name${later}.`);
+    }
+    return said;
+  });
+  return [...new Set(sentences)];
+}

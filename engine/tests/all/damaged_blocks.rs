@@ -2,10 +2,11 @@
 //! is reported until it is repaired, and nothing is lost once the block is restored.
 
 use crate::model::bad_sectors::{BadSector, Harm, PAGE_BYTES, files_in, used_pages};
-use crate::model::{self, BUCKET, Cluster, Content, Layout, check_content, path, put, read};
+use crate::model::{self, BUCKET, Cluster, Content, Layout, check_content, path, put, read, read_in};
 use crate::verify::{check_clean, stop, verify};
-use buckets_engine::api::{BucketDocument, ListRequest, ObjectError, WriteCondition};
+use buckets_engine::api::{BucketDocument, ListRequest, NewBucket, ObjectError, VersionId, WriteCondition};
 use buckets_engine::message::ScrubChange;
+use buckets_engine::object::backup::VersionPage;
 use buckets_engine::object::store::Store;
 use buckets_engine::report::work;
 use buckets_env::sim::{SimNode, Simulation};
@@ -315,4 +316,55 @@ fn a_node_without_its_only_disk_is_not_ready() {
     check_not_ready(&node, &cluster, None);
     node.disk(path(0)).restore();
     cluster.run(0, async |store| assert_eq!(failing_objects(&store).await, [0u64; 0]));
+}
+
+/// A backup reads an inherited object by the id `null`, and so looks for the fork's row that names the null
+/// version. That row does not exist, and would lie just before the first object. For about one key in a
+/// hundred, the table's Bloom filter sends the look-up to the block of the first object, which a client's
+/// read of that key does not need.
+#[test]
+fn a_backup_of_a_fork_has_every_object_that_clients_can_read() {
+    const KEYS: u64 = 1500;
+    const FORK: &str = "fork";
+    let (_simulation, node) = model::new_node(1, LAYOUT);
+    run(&node, async |store| {
+        store.create_bucket(BUCKET, "").await.unwrap();
+        for number in 0..KEYS {
+            put(store, &key(number), Content { seed: 1, len: 0 }, WriteCondition::Always).await.unwrap();
+        }
+        let fork = NewBucket { name: FORK.to_owned(), ..NewBucket::default() };
+        store.add_fork(fork, &store.bucket(BUCKET).await.unwrap(), None).await.unwrap();
+        sleep(store, 30).await;
+    });
+    let (file, page) = find(&node, PARTITION, key(0).as_bytes());
+    BadSector::new(&node, &file, page, Harm::WrongByte);
+    run(&node, async |store| {
+        let mut readable = Vec::new();
+        let mut missed_by_id = 0;
+        for key in (0..KEYS).map(key) {
+            if read_in(store, FORK, &key, None).await.is_ok() {
+                missed_by_id += u32::from(read_in(store, FORK, &key, Some(VersionId::Null)).await.is_err());
+                readable.push(key);
+            }
+        }
+        assert!(missed_by_id > 0, "no look-up by id needs the damaged block, so nothing is tested");
+
+        let fork = store.bucket(FORK).await.unwrap();
+        let mut saved = Vec::new();
+        let mut after = None;
+        loop {
+            let page = VersionPage::decode(&store.intact_backup_page(&fork, after).await.unwrap()).unwrap();
+            for version in page.versions {
+                let Some(described) = version.described else { continue };
+                let body = store.open_for_backup(&fork, &version.key, version.id, described.content_id());
+                assert!(body.await.unwrap().is_some(), "{}", version.key);
+                saved.push(version.key);
+            }
+            after = page.next;
+            if after.is_none() {
+                break;
+            }
+        }
+        assert_eq!(saved, readable);
+    });
 }

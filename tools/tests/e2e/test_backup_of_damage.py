@@ -94,28 +94,6 @@ def test_a_backup_goes_on_behind_damaged_metadata_of_a_fork(tmp_path, damaged):
         assert sizes == {key: 3 * (int(key) % 2) for key in served}
 
 
-@pytest.mark.long
-def test_a_backup_has_the_inherited_keys_that_only_a_read_by_version_id_misses(tmp_path):
-    backup, mark = Backup(tmp_path), "a header that only one row has"
-    keys = [f"{number:04}" for number in range(1200)]
-    with running(new_server(), new_server()) as (old, new):
-        s3 = old.client()
-        s3.create_bucket(Bucket="source")
-        list(exchange(old, [signed(old, "PUT", f"/source/{key}") for key in keys]))
-        # The rows that name null versions would lie just before this row. A read by the id `null` therefore reads this
-        # row's block for about one key in a hundred, for which the table's Bloom filter is wrong.
-        s3.put_object(Bucket="source", Key="0000", Metadata={"mark": mark})
-        old.beside("bucket", "fork", "source", "photos")
-        damage(old, TABLES, mark.encode())
-        served = readable_keys(old, keys)
-        assert "0000" not in served and len(served) > 400
-
-        done = backup.run(old, "--init", "--json", status=4)
-        backup.restore(new, "--generation", json.loads(done.stdout)["generation"]["id"], status=4)
-        pages = new.client().get_paginator("list_objects_v2").paginate(Bucket="photos")
-        assert {entry["Key"] for page in pages for entry in page["Contents"]} == served
-
-
 def test_a_damaged_body_stays_in_whole_generations_when_its_key_changes(tmp_path):
     backup = Backup(tmp_path)
     bodies = {key: body(2 * MIB, key) for key in ("replaced", "deleted", "renamed")}

@@ -71,8 +71,10 @@ def test_a_wrong_password_a_new_password_and_a_wiped_node(nodes):
     # The URLs of a deployment that has grown need not suit its parity.
     first.kill()
     first.log_path.unlink()
+    first.disks[0].rmdir()
     first.variables = {"MINIO_STORAGE_CLASS_STANDARD": "EC:2"}
     wait_for_log(first.spawn(), "bucketsctl node admit")
+    assert not os.listdir(first.disks[0])
     for node in nodes:
         node.kill()
     refusal = first.refusal()
@@ -127,7 +129,8 @@ def test_a_wiped_node_is_replaced_and_a_new_one_added(nodes):
         wait_for_log(new.spawn(), "bucketsctl node add")
         join(new, "disk", "add")
         assert second.terminate() == 0
-        second.arguments = ["--node-port-offset", "5000"]
+        # These URLs list neither the first nor the present nodes, so they state no move.
+        second.arguments, second.folders = ["--node-port-offset", "5000"], second.folders[:2]
         assert "has no node" in second.refusal()
 
 

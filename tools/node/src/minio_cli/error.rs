@@ -44,8 +44,8 @@ pub enum ServerError {
     SharedFolder(String),
     /// The URLs and variables describe no new deployment of several nodes. Contains the reason.
     #[error(
-        "{0}. If this node is no part of a new deployment, but has lost its disks, leave the settings as they are, and start it while \
-         another node of its URLs is running"
+        "{0}. If the deployment exists already, and this node has lost its disks, leave the settings as they are, and start this \
+         node while another node in its URLs is running"
     )]
     NoLayout(Box<ServerError>),
     /// No set size divides the pools evenly. Contains the number of folders in each pool.

@@ -170,7 +170,7 @@ fn recorded_founding(folder: &Endpoint) -> Option<Founding> {
 
 /// Creates the missing folders durably. Warns about unrelated files in the folders, unless MinIO's data is to
 /// be served.
-fn create(folders: &[Endpoint], minio: MinioData) -> Result<(), ServerError> {
+pub(super) fn create(folders: &[Endpoint], minio: MinioData) -> Result<(), ServerError> {
     for folder in folders {
         let path = Path::new(folder.path());
         let missing = path.ancestors().take_while(|above| !above.exists()).count();

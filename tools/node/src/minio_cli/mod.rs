@@ -176,12 +176,9 @@ impl Server {
             if first_start::is_due(folders) {
                 match first_start::format_node(&self.layout, node, config, &root) {
                     Ok(()) | Err(ServerError::AlreadyFounded(_)) => {}
-                    // The folders of a deployment that has grown need not suit a first start.
-                    Err(ServerError::NoLayout(error)) => {
-                        return match running.fetch(&path) {
-                            Ok(fetched) => Ok((fetched.file.clone(), Some(fetched))),
-                            Err(_) => Err(ServerError::NoLayout(error)),
-                        };
+                    // The URLs and the parity of a deployment that has grown need not suit a first start.
+                    Err(ServerError::NoLayout(_)) if running.fetch(&path).is_ok() => {
+                        first_start::create(folders, minio_volume::MinioData::Refuse)?;
                     }
                     Err(error) => return Err(error),
                 }

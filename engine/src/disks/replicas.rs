@@ -66,7 +66,7 @@ pub(crate) fn apply_topology(core: &Rc<Core>) {
         for (index, disk) in disks {
             if core.map.disk(index).is_removed() {
                 core.retire(index, DiskState::Absent, "it was removed from the deployment");
-                if core.map.disks_of(core.map.own).next().is_none() {
+                if core.map.is_own_node_removed() {
                     tracing::warn!("this node was removed from the deployment, and can be stopped");
                 }
                 // The disk is closed in a separate task, because a hanging disk must not delay the other

@@ -378,6 +378,11 @@ impl NodeMap {
         disks.filter(|(_, disk)| !disk.is_removed())
     }
 
+    /// Whether this node had disks, and all of them were removed from the deployment.
+    pub fn is_own_node_removed(&self) -> bool {
+        self.disks_of(self.own).next().is_none() && self.disks().any(|(_, disk)| disk.node == self.own)
+    }
+
     /// The name of a disk in logs and commands.
     pub fn disk_name(&self, index: DiskIndex) -> String {
         let disk = self.disk(index);

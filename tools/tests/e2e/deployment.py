@@ -143,7 +143,7 @@ class Deployment:
 
 
 @contextlib.contextmanager
-def three_nodes(kind):
+def three_nodes(kind, *arguments):
     """Running nodes with two disks each, of a "cluster file" or with the URLs of a "server"."""
     with contextlib.ExitStack() as stack:
         if kind == "server":
@@ -152,6 +152,7 @@ def three_nodes(kind):
         else:
             nodes = stack.enter_context(Deployment()).format().nodes
         for node in nodes:
+            node.arguments = [*node.arguments, *arguments]
             node.spawn()
         wait_healthy(nodes)
         yield nodes

@@ -122,12 +122,16 @@ def test_an_empty_node_does_not_replace_one_whose_url_has_slipped():
         assert Server.has_encrypted(second)
 
 
-def test_nodes_restart_with_their_first_urls_after_one_was_added_and_another_removed():
+@pytest.mark.parametrize("is_down", [False, True], ids=["running", "down"])
+def test_nodes_restart_with_their_first_urls_after_one_was_added_and_another_removed(is_down):
     def name(node):
         return f"{node.host}:{node.port + NODE_PORT_OFFSET}"
 
-    with three_nodes("server") as nodes, Server() as added:
+    # A node that is down can leave only after its disks were declared lost.
+    arguments = ["--heal-after", "20s"] if is_down else []
+    with three_nodes("server", *arguments) as nodes, Server() as added:
         first, removed, third = nodes
+        added.arguments += arguments
         first.store_encrypted()
         added.folders = [*first.folders, *(f"{added.endpoint}{disk}" for disk in added.disks[:2])]
         for disk in added.disks[:2]:
@@ -136,8 +140,13 @@ def test_nodes_restart_with_their_first_urls_after_one_was_added_and_another_rem
         added.beside("node", "add", "--disks", added.directory / "disk{1...2}", "--cluster", file, "--node", name(added), "--endpoint", first.endpoint)
         added.start(120)
         wait_until(first.has_shares, 300, first.info)
+        if is_down:
+            removed.kill()
         run("bucketsctl", "node", "remove", name(removed), "--wait", check=True, timeout=300, environment=first.environment())
-        wait_until(lambda: "this node was removed from the deployment" in removed.log(), tell=removed.log_tail)
+        if is_down:
+            removed.spawn()
+        said = "this node was removed from the deployment"
+        wait_until(lambda: said in removed.log() and said in removed.beside("info", check=False), tell=removed.log_tail)
         assert removed.terminate() == 0
 
         left = [first, third, added]

@@ -216,6 +216,9 @@ impl NodeAdmin for StoreAdmin {
                     .to_owned(),
             );
         }
+        if self.options.map.is_own_node_removed() {
+            return Err("this node was removed from the deployment, and can be stopped".to_owned());
+        }
         self.store.ready()?;
         if self.options.is_gateway && self.store.lacks_key_of_secrets() {
             return Err("this gateway lacks the master key that decrypts the secret keys of users".to_owned());

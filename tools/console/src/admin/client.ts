@@ -187,6 +187,10 @@ export function putReplicationTarget(
   });
 }
 
+export function removeReplicationTarget(name: string): Promise<void> {
+  return call("replication/targets", { method: "POST", body: JSON.stringify({ remove: { name } }) });
+}
+
 export function addTier(tier: NewRemote): Promise<void> {
   return call("remotes", { method: "POST", body: JSON.stringify({ addTier: tier }) });
 }

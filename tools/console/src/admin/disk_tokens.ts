@@ -7,7 +7,9 @@ import type { AddedDisk } from "./types";
 export function parseDiskTokens(text: string): AddedDisk[] | undefined {
   const tokens = text
     .replace(/^\s*next: .*/gm, "")
-    .split(/\s+/)
+    // A path can have spaces.
+    .split(/\n|\s(?=[0-9a-f-]{36},)/i)
+    .map(token => token.trim())
     .filter(Boolean);
   const disks = tokens.flatMap((token): AddedDisk[] => {
     const [, uuid, bytes, endpoint] = token.match(/^([0-9a-f-]{36}),(\d+)@(.+)$/i) ?? [];

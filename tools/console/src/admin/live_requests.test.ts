@@ -1,6 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "vitest";
-import { addAnswer, callerName, matches, REQUESTS_MAX, summarize, withoutRequests } from "./live_requests";
+import {
+  addAnswer,
+  callerName,
+  filterJson,
+  matches,
+  NO_FILTER,
+  REQUESTS_MAX,
+  sampleOf,
+  summarize,
+  withoutRequests,
+} from "./live_requests";
 import type { LiveRequest } from "./types";
 
 const START_MS = Date.UTC(2026, 0, 1);
@@ -118,4 +128,24 @@ test("a key is found in either Unicode form", () => {
   const finds = (key: string, text: string) =>
     matches(request(0, { key }), { text, onlyErrors: false, operation: null });
   assert.ok(finds("cafe\u0301", "CAF\u00c9") && finds("caf\u00e9", "cafe\u0301"));
+});
+
+test("what only another filter has found does not count in the figures", () => {
+  const errors = { ...NO_FILTER, onlyErrors: true };
+  const [missed, failed] = [request(0, { status: 403 }), request(1000, { status: 403 })];
+  const filtered = addAnswer(undefined, answer(missed, failed), 1000, filterJson(errors));
+  assert.equal(sampleOf(filtered.requests, errors).length, 2);
+  assert.equal(summarize(filtered, sampleOf(filtered.requests, NO_FILTER)).errorShare, null);
+  const watch = addAnswer(filtered, answer(failed, request(2000)), 2000, filterJson(NO_FILTER));
+  assert.equal(summarize(watch, sampleOf(watch.requests, NO_FILTER)).errorShare, 0.5);
+});
+
+test("a wrong secret and a key that was not deleted are errors, and are found by name and by status", () => {
+  const wrongSecret = request(0, { caller: null, auth: "failed", accessKey: "backup", status: 403 });
+  const denied = request(0, { key: "", failedKeys: [{ key: "backup.tar", status: 403, error: "AccessDenied" }] });
+  assert.equal(callerName(wrongSecret), "backup");
+  for (const text of ["backup", "403"]) {
+    const found = [wrongSecret, denied, request(0)].map(one => matches(one, { ...NO_FILTER, text, onlyErrors: true }));
+    assert.deepEqual(found, [true, true, false], text);
+  }
 });

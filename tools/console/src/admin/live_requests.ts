@@ -14,6 +14,8 @@ export interface ShownRequest {
   /** When it ended, by the clock of this browser: exact within an answer, and up to the time between two answers too late. */
   endedUnixMs: number;
   request: LiveRequest;
+  /** The filters, as JSON, with which the nodes have reported it. */
+  foundBy: string[];
 }
 
 export interface Watch {
@@ -39,14 +41,22 @@ const idOf = ({ node, requestId, time }: LiveRequest) => `${node} ${requestId} $
 
 export function addAnswer(before: Watch | undefined, answer: LiveRequests, unixMs: number, filter = ""): Watch {
   const hasGap = before !== undefined && unixMs - before.answeredUnixMs > WATCHED_MS;
-  const known = before?.requests ?? [];
   // The logs of several filters can have the same request.
+  const answered = new Set(answer.requests.map(idOf));
+  const known = (before?.requests ?? []).map(shown =>
+    answered.has(idOf(shown.request)) ? { ...shown, foundBy: [...shown.foundBy, filter] } : shown,
+  );
   const knownIds = new Set(known.map(({ request }) => idOf(request)));
   const next = Math.max(0, ...known.map(({ number }) => number)) + 1;
   const last = answer.requests.reduce((end, request) => Math.max(end, endOf(request)), 0);
   const added = answer.requests
     .filter(request => !knownIds.has(idOf(request)))
-    .map((request, index) => ({ number: next + index, endedUnixMs: unixMs - (last - endOf(request)), request }));
+    .map((request, index) => ({
+      number: next + index,
+      endedUnixMs: unixMs - (last - endOf(request)),
+      request,
+      foundBy: [filter],
+    }));
   const all = [...added.reverse(), ...known].sort((one, other) => endOf(other.request) - endOf(one.request));
   return {
     positions: { ...before?.positions, [filter]: answer.position },
@@ -65,7 +75,7 @@ export function withoutRequests(watch: Watch): Watch {
 }
 
 export interface RequestFilter {
-  /** In the bucket with the key, the caller, the client or the error code; or a whole request id. */
+  /** In the bucket with the key, the caller, the access key, the client or the error code; or a whole request id or status. */
   text: string;
   onlyErrors: boolean;
   slowerThanMs?: number;
@@ -79,8 +89,27 @@ export function traceFilter({ text, onlyErrors, slowerThanMs, operation }: Reque
   return { errors: onlyErrors, slowMs: slowerThanMs || undefined, operation: operation ?? undefined, text };
 }
 
-export function isError({ status }: LiveRequest): boolean {
-  return status >= 400;
+/** The name of a filter in a `Watch`. */
+export const filterJson = (filter: RequestFilter) => JSON.stringify(traceFilter(filter));
+
+/**
+ * Those of `shown` that are a fair sample of the requests that match `filter`. While another filter was on, the nodes
+ * recorded only what that one matches: of “only errors”, all are errors.
+ */
+export function sampleOf(shown: ShownRequest[], filter: RequestFilter): ShownRequest[] {
+  const fair = [filterJson(filter), filterJson(NO_FILTER)];
+  return shown.filter(({ foundBy }) => foundBy.some(json => fair.includes(json)));
+}
+
+type FailedKey = { key: string; status: number; error: string };
+
+/** The first keys that DeleteObjects could not delete. The request itself has the status 200. */
+export function failedKeysOf({ failedKeys }: LiveRequest): FailedKey[] {
+  return Array.isArray(failedKeys) ? (failedKeys as FailedKey[]) : [];
+}
+
+export function isError(request: LiveRequest): boolean {
+  return request.status >= 400 || failedKeysOf(request).length > 0;
 }
 
 /** Undefined if the request has succeeded, or its node runs version 0.4.0. */
@@ -89,14 +118,18 @@ export function errorMessageOf({ errorMessage }: LiveRequest): string | undefine
 }
 
 export function matches(request: LiveRequest, filter: RequestFilter): boolean {
-  const { requestId, bucket, key, caller, client, error, operation, durationUs } = request;
+  const { requestId, bucket, caller, client, operation, durationUs } = request;
   const text = fold(filter.text.trim());
+  const contains = (part?: string | null) => fold(part ?? "").includes(text);
+  const isFound = ({ key, status, error }: Pick<LiveRequest, keyof FailedKey>) =>
+    String(status) === text || [`${bucket}/${key}`, error].some(contains);
   return (
     (!filter.onlyErrors || isError(request)) &&
     (!filter.slowerThanMs || durationUs >= filter.slowerThanMs * 1000) &&
     (!filter.operation || operation === filter.operation) &&
     (requestId.toLowerCase() === text ||
-      [`${bucket}/${key}`, caller, client, error].some(part => fold(part ?? "").includes(text)))
+      [caller, accessKeyOf(request), client].some(contains) ||
+      [request, ...failedKeysOf(request)].some(isFound))
   );
 }
 
@@ -109,7 +142,7 @@ export interface RequestSummary {
   p99Micros: number | null;
 }
 
-/** `shown` are those of the watch that match the filter. */
+/** `shown` is the `sampleOf` those of the watch that match the filter. */
 export function summarize(watch: Watch, shown: ShownRequest[]): RequestSummary {
   // Of a busy server, less than ten seconds are kept.
   const oldest = watch.requests.length === REQUESTS_MAX ? watch.requests.at(-1) : undefined;
@@ -125,7 +158,13 @@ export function summarize(watch: Watch, shown: ShownRequest[]): RequestSummary {
   };
 }
 
-/** The name at the end of the ARN. */
-export function callerName({ caller }: LiveRequest): string {
-  return caller?.split(/[/:]/).at(-1) ?? "anonymous";
+/** Of a refused signature, the nodes tell the key only if it exists. */
+function accessKeyOf({ accessKey }: LiveRequest): string | undefined {
+  return typeof accessKey === "string" ? accessKey : undefined;
+}
+
+/** The name at the end of the ARN, or the key of a signature that was refused. */
+export function callerName(request: LiveRequest): string {
+  if (request.auth === "failed" && !request.caller) return accessKeyOf(request) ?? "unknown";
+  return request.caller?.split(/[/:]/).at(-1) ?? "anonymous";
 }

@@ -55,19 +55,22 @@ export function useStorageClasses() {
   ]);
 }
 
+const usageIntervalMs = (buckets: unknown[] = []) => (buckets.length < 1000 ? 10_000 : 120_000);
+
 /** Of all buckets. With thousands of them, all partitions have a lot to add up, so they are rarely asked. */
 export function useAllUsage() {
   return useQuery({
     queryKey: ["usage"],
     queryFn: getAllUsage,
-    refetchInterval: query => unlessRefused((query.state.data?.length ?? 0) < 1000 ? 10_000 : 120_000)(query),
+    refetchInterval: query => unlessRefused(usageIntervalMs(query.state.data))(query),
   });
 }
 
-/** It takes the usage of all buckets, so it is rarely asked. */
+/** Of the whole deployment. It takes the usage of all buckets, so with thousands of them it is rarely asked. */
 export function useSharing() {
   const enabled = useMay()?.("DataUsageInfo") ?? false;
-  return useQuery({ queryKey: ["sharing"], queryFn: getSharing, refetchInterval: unlessRefused(120_000), enabled });
+  const intervalMs = usageIntervalMs(useAllUsage().data);
+  return useQuery({ queryKey: ["sharing"], queryFn: getSharing, refetchInterval: unlessRefused(intervalMs), enabled });
 }
 
 export function useUsage(bucket: string, isWanted = true) {

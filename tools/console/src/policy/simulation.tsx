@@ -105,7 +105,7 @@ export function Simulation({ user: fixedUser, bucket, draft }: SimulationProps) 
         ) : (
           <Autocomplete
             label="Bucket, folder or object"
-            placeholder="photos/cat.jpg"
+            placeholder={`${buckets.data?.[0]?.name ?? "bucket"}/folder/file`}
             data={buckets.data?.map(({ name }) => name) ?? []}
             value={where}
             onChange={value => change(() => setWhere(value))}

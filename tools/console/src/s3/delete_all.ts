@@ -9,10 +9,16 @@ const KEYS_AT_ONCE = 1000;
 export interface DeletionProgress {
   /** Called after each request, also if only some of its objects were deleted. */
   onDeleted: (count: number, markers: DeleteMarker[]) => void;
+  /** With it, the deletion goes on after objects that cannot be deleted. `errors` name them. */
+  onFailed?: (errors: string[]) => void;
   isCancelled: () => boolean;
 }
 
-/** Deletes objects, or versions if they have their ids. Throws after the first request in which a deletion has failed. */
+export function failureText(count: number, example = ""): string {
+  return `${plural(count, "object")} could not be deleted. ${example}`;
+}
+
+/** Deletes objects, or versions if they have their ids. Without `onFailed`, throws after the first request in which a deletion has failed. */
 export async function deleteMany(
   bucket: string,
   objects: { key: string; versionId?: string }[],
@@ -22,7 +28,9 @@ export async function deleteMany(
     const some = objects.slice(start, start + KEYS_AT_ONCE);
     const { markers, errors } = await deleteObjects(bucket, some);
     progress?.onDeleted(some.length - errors.length, markers);
-    if (errors.length) throw new Error(`${plural(errors.length, "object")} could not be deleted. ${errors[0]}`);
+    if (errors.length === 0) continue;
+    if (!progress?.onFailed) throw new Error(failureText(errors.length, errors[0]));
+    progress.onFailed(errors);
   }
 }
 

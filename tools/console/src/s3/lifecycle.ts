@@ -141,6 +141,11 @@ export function lacksVersionDays(rule: LifecycleRule): boolean {
   return deletesVersionsAtOnce(rule) && !rule.isStoredWithoutDays;
 }
 
+/** S3 refuses a rule that both deletes objects and removes delete markers. */
+export function mixesExpirations({ expireAfterDays, expireAt, removesDeleteMarkers }: LifecycleRule): boolean {
+  return Boolean(removesDeleteMarkers && (expireAfterDays || expireAt));
+}
+
 /** Whether the rule does anything. */
 export function hasAction(rule: LifecycleRule): boolean {
   const { expireAfterDays, expireAt, removesDeleteMarkers, expireVersionsAfterDays, abortUploadsAfterDays } = rule;

@@ -1,4 +1,4 @@
-import { formatBytes, parseBytes } from "./format";
+import { formatBytes, formatExactBytes, parseBytes } from "./format";
 import { NumberField, type NumberFieldProps } from "./number_field";
 
 /** A size such as `10 GiB`. */
@@ -8,7 +8,7 @@ export function BytesInput(props: NumberFieldProps) {
       placeholder="For example 10 GiB"
       {...props}
       parse={parseBytes}
-      format={formatBytes}
+      format={formatExactBytes}
       advice={`Write a size${props.min ? ` of at least ${formatBytes(props.min)},` : ""} such as 500 MiB or 10 GiB.`}
     />
   );

@@ -5,7 +5,6 @@ import { ServiceError } from "../aws/request";
 /** Errors that AWS words for programs. People only know their keys. */
 const MESSAGES: Record<string, string> = {
   SignatureDoesNotMatch: "The secret key is wrong, or a proxy does not pass on the Host header.",
-  InvalidClientTokenId: "There is no such access key.",
   BucketAlreadyOwnedByYou: "There is already a bucket with this name.",
   PreconditionFailed: "Somebody else has changed the object in the meantime.",
 };
@@ -15,6 +14,9 @@ export function messageOf(error: unknown): string {
   // Chrome, Firefox and Safari have different words for it.
   const isUnreachable = error instanceof TypeError && /fetch|network|load failed/i.test(error.message);
   if (isUnreachable || isTimeout(error)) return "The server does not answer.";
+  // With any other message, the server has said why it refuses the key.
+  if (error instanceof ServiceError && error.code === "InvalidClientTokenId" && /security token/.test(error.message))
+    return "There is no such access key, or it is disabled.";
   const known = error instanceof ServiceError ? MESSAGES[error.code] : undefined;
   return known ?? (error instanceof Error ? error.message : String(error));
 }

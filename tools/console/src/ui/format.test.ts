@@ -5,6 +5,7 @@ import {
   formatAge,
   formatBytes,
   formatDuration,
+  formatExactBytes,
   formatMicros,
   parseBytes,
   parseCount,
@@ -29,9 +30,9 @@ test("sizes are read in the usual ways of writing", () => {
     ["4096", 4096],
     ["10 GiB", 10 * 2 ** 30],
     ["500M", 500 * 2 ** 20],
-    ["1.5kb", 1536],
+    ["1.5kb", 1500],
     ["10,000", 10_000],
-    ["1,000 MB", 1000 * 2 ** 20],
+    ["1,000 GB", 10 ** 12],
     [" ", undefined],
   ];
   for (const [text, bytes] of table) assert.equal(parseBytes(text), bytes, text);
@@ -67,4 +68,9 @@ test("a size has no fraction of a byte", () => {
 
 test("a decimal comma in a size is not read as a separator of thousands", () => {
   assert.deepEqual(["0,500 TiB", "1,024 KiB"].map(parseBytes), [Number.NaN, 2 ** 20]);
+});
+
+test("a field shows the size that is saved, without rounding it", () => {
+  const shown = [0, 1.5 * 2 ** 30, 10 ** 12, 250e9, 1_234_567].map(formatExactBytes);
+  assert.deepEqual(shown, ["0 B", "1.5 GiB", "1 TB", "250 GB", "1,234,567 B"]);
 });

@@ -14,14 +14,24 @@ export function formatBytes(bytes: number): string {
   return `${Number(value.toFixed(digits))} ${UNITS[unit]}`;
 }
 
-/** The number of bytes of `10 GiB`, `500M` or `4,096`; undefined for an empty text, and `NaN` if it is not a size. */
+/**
+ * The number of bytes of `10 GiB`, `500M` or `4,096`; undefined for an empty text, and `NaN` if it is not a size. As for
+ * `bucketsctl`, `GB` is a decimal unit, and `GiB` and `G` are binary units.
+ */
 export function parseBytes(text: string): number | undefined {
   if (!text.trim()) return undefined;
-  const found = text.trim().match(/^((?:\d+|[1-9]\d{0,2}(?:,\d{3})+)(?:\.\d+)?)\s*([KMGTPE]?)(?:i?B)?$/i);
+  const found = text.trim().match(/^((?:\d+|[1-9]\d{0,2}(?:,\d{3})+)(?:\.\d+)?)\s*([KMGTPE]?)(i?B)?$/i);
   if (!found) return Number.NaN;
   const power = "KMGTPE".indexOf((found[2] ?? "").toUpperCase() || "-") + 1;
   const number = Number((found[1] ?? "").replaceAll(",", ""));
-  return power === 0 && !Number.isInteger(number) ? Number.NaN : Math.round(number * 1024 ** power);
+  const base = found[3]?.toUpperCase() === "B" ? 1000 : 1024;
+  return power === 0 && !Number.isInteger(number) ? Number.NaN : Math.round(number * base ** power);
+}
+
+/** A size for a field, which `parseBytes` reads back as the same number: `1.5 GiB`, `250 GB`, `1,234,567 B`. */
+export function formatExactBytes(bytes: number): string {
+  const decimal = [4, 3, 2, 1].map(power => `${Math.round(bytes / 1000 ** power)} ${" kMGT"[power]}B`);
+  return [formatBytes(bytes), ...decimal].find(text => parseBytes(text) === bytes) ?? `${formatCount(bytes)} B`;
 }
 
 /** The number of `4096` or `4,096`; undefined for an empty text, and `NaN` if the text is not a whole number. */

@@ -19,6 +19,7 @@ export function Groups({ selected }: { selected?: string }) {
   const groups = useGroups();
   const [isCreating, setCreating] = useState(false);
   const [removed, setRemoved] = useState<GroupInfo>();
+  const [enabled, setEnabled] = useState<GroupInfo>();
   const shown = groups.data?.find(group => group.name === selected);
   return (
     <>
@@ -63,6 +64,13 @@ export function Groups({ selected }: { selected?: string }) {
             </Table.Td>
             <Table.Td>
               <Group justify="flex-end">
+                {!group.isEnabled && (
+                  <Allowed to="EnableGroup">
+                    <Button size="compact-sm" variant="subtle" onClick={() => setEnabled(group)}>
+                      Enable
+                    </Button>
+                  </Allowed>
+                )}
                 <Allowed to="RemoveUserFromGroup">
                   <Button size="compact-sm" variant="subtle" color="red" onClick={() => setRemoved(group)}>
                     Remove
@@ -75,6 +83,16 @@ export function Groups({ selected }: { selected?: string }) {
       />
       {isCreating && <GroupDialog onClose={() => setCreating(false)} />}
       {shown && <GroupDialog key={shown.name} group={shown} onClose={() => goTo(pageLink(["access", "groups"]))} />}
+      {enabled && (
+        <ActionModal
+          title={`Enable the group ${enabled.name}?`}
+          action="Enable group"
+          onConfirm={() => askIdentities("enableGroup", { group: enabled.name })}
+          onClose={() => setEnabled(undefined)}
+        >
+          <Text size="sm">Its users get the policies of the group again.</Text>
+        </ActionModal>
+      )}
       {removed && (
         <ActionModal
           title={`Remove the group ${removed.name}?`}

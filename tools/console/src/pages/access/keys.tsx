@@ -20,6 +20,7 @@ import { askIdentities } from "../../admin/client";
 import { useKeys, useUsers } from "../../admin/queries";
 import type { CreatedKey, KeyInfo } from "../../admin/types";
 import { isJson } from "../../policy/check";
+import { examplePolicy, useExampleBucket } from "../../policy/examples";
 import { PolicyEditor } from "../../policy/policy_editor";
 import { pageLink, TextLink } from "../../router";
 import { ActionModal } from "../../ui/action_modal";
@@ -168,9 +169,9 @@ export function KeyRow({ info, hasUser, isOfPerson, isOwn }: KeyRowProps) {
         {info.expiresUnixMs === null ? "never" : formatDate(new Date(info.expiresUnixMs))}
       </Table.Td>
       <Table.Td>
-        {info.isExpired ? (
+        {info.isExpired || info.isUserDisabled ? (
           <Badge variant="light" miw="max-content" color="gray">
-            expired
+            {info.isExpired ? "expired" : "user disabled"}
           </Badge>
         ) : (
           <Switch
@@ -307,13 +308,14 @@ export function CreateKey({ user: fixedUser, isOwn, onCreated, onClose }: Create
 
 /** `policy` is undefined for a key that is not limited. */
 export function KeyPolicyField({ policy, onChange }: { policy?: string; onChange: (policy?: string) => void }) {
+  const bucket = useExampleBucket();
   return (
     <>
       <Switch
         label="Limit it with a policy"
         description="The key then only has permissions that both the user and this policy allow."
         checked={policy !== undefined}
-        onChange={event => onChange(event.currentTarget.checked ? READ_ONE_BUCKET : undefined)}
+        onChange={event => onChange(event.currentTarget.checked ? examplePolicy(bucket, ["s3:GetObject"]) : undefined)}
       />
       {policy !== undefined && <PolicyEditor label="Policy" text={policy} kind="identity" onChange={onChange} />}
     </>
@@ -325,18 +327,3 @@ function UserSelect(props: { value: string | null; onChange: (user: string | nul
   const names = users.data?.map(({ name }) => name) ?? [];
   return <Select label="User" data={names} error={problemOf(users)} searchable {...props} />;
 }
-
-const READ_ONE_BUCKET = JSON.stringify(
-  {
-    Version: "2012-10-17",
-    Statement: [
-      {
-        Effect: "Allow",
-        Action: ["s3:GetObject", "s3:ListBucket"],
-        Resource: ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"],
-      },
-    ],
-  },
-  undefined,
-  2,
-);

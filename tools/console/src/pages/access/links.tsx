@@ -2,12 +2,13 @@ import { Badge, Button, Group, Table, Text } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
 import { listLinks, resumeLink, revokeLink, urlOfLink } from "../../admin/client";
+import { nameOfLink } from "../../admin/link_names";
 import { useMay } from "../../admin/queries";
 import type { LinkInfo, LinkState } from "../../admin/types";
 import { ActionModal } from "../../ui/action_modal";
 import { CopyButton } from "../../ui/copy";
 import { EmptyState } from "../../ui/empty_state";
-import { formatDate } from "../../ui/format";
+import { formatDate, formatMoment } from "../../ui/format";
 import { Share2 } from "../../ui/icons";
 import { ListSection } from "./list_section";
 
@@ -38,6 +39,7 @@ export function Links() {
         nouns="links"
         columns={["Leads to", "Created by", "Expires", "State", ""]}
         textOf={link => `${link.name} ${targetOf(link)} ${link.creator} ${link.accessKey ?? ""} ${link.state}`}
+        readSearch={nameOfLink}
         actions={null}
         empty={
           <EmptyState icon={Share2} title="There are no links">
@@ -61,7 +63,9 @@ export function Links() {
           onConfirm={() => revokeLink(revoked.name)}
           onClose={() => setRevoked(undefined)}
         >
-          <Text size="sm">The link to {targetOf(revoked)} stops working at once, for everybody who has it.</Text>
+          <Text size="sm">
+            The link {revoked.name} to {targetOf(revoked)} stops working at once, for everybody who has it.
+          </Text>
         </ActionModal>
       )}
       {resumed && (
@@ -90,7 +94,7 @@ function LinkRow({ link, onRevoke, onResume }: { link: LinkInfo; onRevoke: () =>
       <Table.Td style={{ overflowWrap: "anywhere" }}>
         {targetOf(link)}
         <Text size="xs" c="dimmed">
-          {link.name}
+          {link.name}, created {formatMoment(new Date(link.createdUnixMs))}
         </Text>
       </Table.Td>
       <Table.Td data-label="Created by" style={{ overflowWrap: "anywhere" }}>

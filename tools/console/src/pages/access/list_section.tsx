@@ -18,6 +18,8 @@ interface ListSectionProps<T> {
   wideColumns?: string[];
   /** The text that a search compares. */
   textOf: (item: T) => string;
+  /** Turns what was typed into the text to search for. */
+  readSearch?: (typed: string) => string;
   actions: ReactNode;
   empty: ReactNode;
   row: (item: T) => ReactNode;
@@ -25,9 +27,9 @@ interface ListSectionProps<T> {
 
 /** A table with a search and a button to add to it. */
 export function ListSection<T>(props: ListSectionProps<T>) {
-  const { query, nouns, columns, wideColumns = [], textOf, actions, empty, row } = props;
+  const { query, nouns, columns, wideColumns = [], textOf, readSearch = String, actions, empty, row } = props;
   const [search, setSearch] = useState("");
-  const wanted = fold(search.trim());
+  const wanted = fold(readSearch(search.trim()));
   const found = (query.data ?? []).filter(item => fold(textOf(item)).includes(wanted));
   const { first, more } = useFirst(found, ROWS_SHOWN, nouns);
   const failed = query.error && <ErrorNotice error={query.error} what={`see the ${nouns}`} retry={query.refetch} />;

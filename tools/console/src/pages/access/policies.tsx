@@ -5,6 +5,7 @@ import { useGroups, usePolicies, useUsers } from "../../admin/queries";
 import type { GroupInfo, PolicyInfo, UserInfo } from "../../admin/types";
 import { isJson } from "../../policy/check";
 import { describePolicy } from "../../policy/describe";
+import { examplePolicy, useExampleBucket } from "../../policy/examples";
 import { formatPolicy, PolicyEditor } from "../../policy/policy_editor";
 import { Simulation } from "../../policy/simulation";
 import { goTo, pageLink, TextLink } from "../../router";
@@ -96,22 +97,6 @@ export function Policies({ selected }: { selected?: string }) {
   );
 }
 
-const EXAMPLE = `{
-  "Version": "2012-10-17",
-  "Statement": [
-    {
-      "Effect": "Allow",
-      "Action": ["s3:GetObject", "s3:PutObject"],
-      "Resource": "arn:aws:s3:::photos/*"
-    },
-    {
-      "Effect": "Allow",
-      "Action": "s3:ListBucket",
-      "Resource": "arn:aws:s3:::photos"
-    }
-  ]
-}`;
-
 function PolicyTrial({ text }: { text: string }) {
   return (
     <Allowed to="GetPolicy">
@@ -152,7 +137,8 @@ function Having({ policy, among }: HavingProps) {
 /** Creates a policy, or shows one. Built-in ones cannot be changed. */
 function PolicyDialog({ policy, onClose }: { policy?: PolicyInfo; onClose: () => void }) {
   const [name, setName] = useState(policy?.name ?? "");
-  const [text, setText] = useState(policy ? formatPolicy(policy.text) : EXAMPLE);
+  const example = examplePolicy(useExampleBucket(), ["s3:GetObject", "s3:PutObject"]);
+  const [text = example, setText] = useState(policy && formatPolicy(policy.text));
   const [start] = useState(policy?.text);
   const policies = usePolicies();
   const isBroken = !isJson(text);

@@ -7,6 +7,7 @@ import { Simulation } from "../../policy/simulation";
 import { canChangeStatements, hasDenial, hasStatement, toggleStatement } from "../../policy/statements";
 import { getText, putDocument } from "../../s3/documents";
 import { getPublicBlock, setPublicBlock } from "../../s3/protection";
+import { currentSession } from "../../session/session";
 import { ActionModal } from "../../ui/action_modal";
 import { Allowed } from "../../ui/allowed";
 import { Setting } from "./setting";
@@ -124,7 +125,7 @@ function examplesFor(bucket: string) {
     "Everybody may read": { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: objects },
     "One user may read and list": {
       Effect: "Allow",
-      Principal: { AWS: "arn:aws:iam::000000000000:user/alice" },
+      Principal: { AWS: `arn:aws:iam::${currentSession().account}:user/alice` },
       Action: ["s3:GetObject", "s3:ListBucket"],
       Resource: [all, objects],
     },

@@ -5,6 +5,7 @@ import {
   hasAction,
   type LifecycleRule,
   lacksVersionDays,
+  mixesExpirations,
   NEW_RULE,
   setLifecycle,
 } from "../../s3/lifecycle";
@@ -21,6 +22,8 @@ import { TransitionsEditor } from "./transitions_editor";
 
 const DAYS_NEEDED =
   "Fill in “Delete old versions after”, or also clear “Keep this many old versions”. Otherwise, the other old versions would be deleted at once.";
+const TWO_RULES_NEEDED =
+  "One rule cannot both delete objects and remove delete markers. Clear one of the two, and add a second rule for it.";
 
 export function LifecycleSettings({ bucket }: { bucket: string }) {
   return (
@@ -43,7 +46,7 @@ function Rules({ bucket }: { bucket: string }) {
       load={getLifecycle}
       save={setLifecycle}
       warn={lifecycleWarning}
-      isValid={rules => rules.every(hasAction) && !rules.some(lacksVersionDays)}
+      isValid={rules => rules.every(hasAction) && !rules.some(lacksVersionDays) && !rules.some(mixesExpirations)}
     >
       {(rules, set) => (
         <RuleList
@@ -85,6 +88,7 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
           unit="days"
           value={rule.expireAfterDays}
           disabled={Boolean(rule.expireAt)}
+          error={mixesExpirations(rule) && TWO_RULES_NEEDED}
           onChange={expireAfterDays => onChange({ expireAfterDays })}
         />
         <CountInput
@@ -144,7 +148,7 @@ function RuleForm({ rule, onChange }: { rule: LifecycleRule; onChange: (change: 
               my="md"
               label="Remove delete markers that no longer hide a version"
               checked={rule.removesDeleteMarkers}
-              disabled={Boolean(rule.expireAfterDays || rule.expireAt)}
+              disabled={!rule.removesDeleteMarkers && Boolean(rule.expireAfterDays || rule.expireAt)}
               onChange={event => onChange({ removesDeleteMarkers: event.currentTarget.checked })}
             />
             <TransitionsEditor steps={rule.transitions} onChange={transitions => onChange({ transitions })} />

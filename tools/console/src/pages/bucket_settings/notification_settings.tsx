@@ -1,4 +1,4 @@
-import { Checkbox, SimpleGrid, Stack, Switch, Text, TextInput } from "@mantine/core";
+import { Checkbox, NativeSelect, SimpleGrid, Stack, Switch, Text, TextInput } from "@mantine/core";
 import {
   arnOf,
   EVENTS,
@@ -7,7 +7,7 @@ import {
   setNotifications,
   targetOf,
 } from "../../s3/notifications";
-import { NotificationTargets } from "./notification_targets";
+import { NotificationTargets, useNotificationTargets } from "./notification_targets";
 import { RuleList } from "./rule_list";
 import { RuleScope } from "./rule_scope";
 import { Setting } from "./setting";
@@ -59,14 +59,9 @@ function Rules({ bucket }: { bucket: string }) {
             {(rule, setRule) => (
               <>
                 <SimpleGrid cols={{ base: 1, sm: 3 }}>
-                  <TextInput
-                    label="Name of the target"
-                    placeholder="orders"
+                  <TargetField
                     value={targetOf(rule.arn)}
-                    onChange={event => {
-                      const target = event.currentTarget.value.trim();
-                      setRule({ ...rule, arn: target && arnOf(target) });
-                    }}
+                    onChange={target => setRule({ ...rule, arn: target && arnOf(target) })}
                   />
                   <TextInput
                     label="Names begin with"
@@ -100,4 +95,17 @@ function Rules({ bucket }: { bucket: string }) {
       )}
     </Setting>
   );
+}
+
+/** A list of the targets. Those who may not see the targets type the name. */
+function TargetField({ value, onChange }: { value: string; onChange: (target: string) => void }) {
+  const names = useNotificationTargets().data?.map(target => target.name);
+  const field = {
+    label: "Name of the target",
+    value,
+    onChange: (event: { currentTarget: { value: string } }) => onChange(event.currentTarget.value.trim()),
+  };
+  if (!names) return <TextInput {...field} placeholder="orders" />;
+  const none = { value: "", label: names.length > 0 ? "Choose a target" : "First add a target below" };
+  return <NativeSelect {...field} data={[none, ...new Set([...names, value].filter(Boolean))]} />;
 }

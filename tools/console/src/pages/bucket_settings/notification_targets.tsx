@@ -30,8 +30,14 @@ export function NotificationTargets() {
   );
 }
 
+/** Only administrators may list the targets. */
+export function useNotificationTargets() {
+  const enabled = useMay()?.("ConfigUpdate") ?? false;
+  return useQuery({ queryKey: ["notification targets"], queryFn: getNotificationTargets, enabled });
+}
+
 function TargetList() {
-  const { data, error } = useQuery({ queryKey: ["notification targets"], queryFn: getNotificationTargets });
+  const { data, error } = useNotificationTargets();
   if (!data) return error && <ErrorNotice error={error} what="see the targets" />;
   if (data.length === 0) return <Text size="sm">There is no target yet.</Text>;
   return (

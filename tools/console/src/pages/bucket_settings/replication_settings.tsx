@@ -97,7 +97,7 @@ function RuleForm({ rule, onChange }: { rule: ReplicationRule; onChange: (change
       <Group justify="space-between" align="flex-end">
         <TextInput
           label="Name of the target"
-          placeholder="photos-backup"
+          placeholder="offsite"
           value={rule.target}
           onChange={event => onChange({ target: event.currentTarget.value.trim() })}
         />

@@ -1,7 +1,7 @@
 import { Button, Checkbox, Group, PasswordInput, SimpleGrid, Stack, Text, TextInput } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
-import { getReplicationTargets, putReplicationTarget } from "../../admin/client";
+import { getReplicationTargets, putReplicationTarget, removeReplicationTarget } from "../../admin/client";
 import { useMay } from "../../admin/queries";
 import type { ReplicationTargetInfo } from "../../admin/types";
 import { ActionModal } from "../../ui/action_modal";
@@ -50,7 +50,8 @@ function TargetList() {
 
 function Target({ target }: { target: ReplicationTargetInfo }) {
   const { name, location, failure, isConfigured } = target;
-  const [isChanging, setChanging] = useState(false);
+  const [dialog, setDialog] = useState<"change" | "remove">();
+  const close = () => setDialog(undefined);
   return (
     <Group component="li" justify="space-between" gap="xs">
       <div style={{ flex: "1 1 16rem" }}>
@@ -65,12 +66,26 @@ function Target({ target }: { target: ReplicationTargetInfo }) {
       </div>
       {!isConfigured && (
         <Allowed to="SetBucketTarget">
-          <Button variant="default" size="xs" aria-label={`Change ${name}`} onClick={() => setChanging(true)}>
+          <Button variant="default" size="xs" aria-label={`Change ${name}`} onClick={() => setDialog("change")}>
             Change
+          </Button>
+          <Button variant="default" size="xs" aria-label={`Remove ${name}`} onClick={() => setDialog("remove")}>
+            Remove
           </Button>
         </Allowed>
       )}
-      {isChanging && <TargetForm present={target} onClose={() => setChanging(false)} />}
+      {dialog === "change" && <TargetForm present={target} onClose={close} />}
+      {dialog === "remove" && (
+        <ActionModal
+          title={`Remove the target ${name}?`}
+          action="Remove"
+          isDangerous
+          onConfirm={() => removeReplicationTarget(name)}
+          onClose={close}
+        >
+          <Text size="sm">This is possible when no rule names it. The copies at the target stay.</Text>
+        </ActionModal>
+      )}
     </Group>
   );
 }
@@ -112,7 +127,7 @@ function TargetForm({ present, onClose }: { present?: ReplicationTargetInfo; onC
         <TextInput
           label="Name of the target"
           description="Small letters, digits, “-”, “_” and “.”."
-          placeholder="photos-backup"
+          placeholder="offsite"
           data-autofocus={isNew || undefined}
           disabled={!isNew}
           {...field("name")}

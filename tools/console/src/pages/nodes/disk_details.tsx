@@ -61,10 +61,7 @@ export function DiskDetails({ info, number, onPlan, onClose }: DiskDetailsProps)
             ["Latency", latencies(disk)],
             ["Temperature", disk.health.temperature === null ? undefined : `${disk.health.temperature} °C`],
             ["Health", healthState(disk.health)],
-            [
-              "Damage found",
-              disk.damageFound === null ? "unknown" : `${formatCount(disk.damageFound)} since its node started`,
-            ],
+            ["Damage found", damageText(disk)],
             ["Days with errors", disk.scrub ? `${disk.scrub.errorDays} of the last 30` : "unknown"],
             ["Scrubbed", disk.scrub ? scrubState(disk.scrub) : "unknown"],
             ["Log entries behind", disk.entriesBehind ? formatCount(disk.entriesBehind) : undefined],
@@ -90,7 +87,7 @@ export function DiskDetails({ info, number, onPlan, onClose }: DiskDetailsProps)
                 Take it out
               </Title>
               <Group gap="xs">
-                <Button variant="default" onClick={() => plan(removal(disk.number, disk.path))}>
+                <Button variant="default" onClick={() => plan(removal(disk, isWell))}>
                   Remove disk…
                 </Button>
                 {!isWell && !disk.lost && (
@@ -112,10 +109,12 @@ export function DiskDetails({ info, number, onPlan, onClose }: DiskDetailsProps)
   );
 }
 
-const removal = (number: number, path: string): PlannedChange => ({
+const removal = ({ number, path }: DiskInfo, isWell: boolean): PlannedChange => ({
   title: `Remove the disk ${baseName(path)}?`,
   action: "Remove disk",
-  explanation: "Its data moves to other disks of its set first. When all moves are finished, you can unplug it.",
+  explanation: isWell
+    ? "Its data moves to other disks of its set first. When all moves are finished, you can unplug it."
+    : "The disk is out of service, so its data is rebuilt from the other disks of its set. The set then has one disk less.",
   change: { removeDisks: { disks: [number] } },
 });
 
@@ -132,6 +131,14 @@ function loss(disks: DiskInfo[]): PlannedChange {
       : `The deployment continues without ${names}, and never uses their data again. Only do this if you cannot bring any of them back.`,
     change: { loseDisks: { disks: disks.map(disk => disk.number), accept_loss: false } },
   };
+}
+
+/** Finding and repairing one damaged chunk takes several reads, so both numbers are named. */
+function damageText({ damageFound, scrub }: DiskInfo): string {
+  if (damageFound === null) return "unknown";
+  if (damageFound === 0) return "none since its node started";
+  const repaired = scrub?.repairedChunks ? `${plural(scrub.repairedChunks, "damaged chunk")} repaired; ` : "";
+  return `${repaired}${plural(damageFound, "read")} met damage since its node started`;
 }
 
 function latencies({ latency }: DiskInfo): string | undefined {

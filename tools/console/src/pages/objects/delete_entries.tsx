@@ -1,18 +1,15 @@
 import { Checkbox, Text } from "@mantine/core";
 import { notifications } from "@mantine/notifications";
 import { useState } from "react";
-import { type DeletionProgress, deleteAll, deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
+import { type DeletionProgress, deleteAll, deleteMany, failureText, withoutReplacedMarkers } from "../../s3/delete_all";
 import type { DeleteMarker } from "../../s3/objects";
 import { usePromisedVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
 import { messageOf } from "../../ui/errors";
 import { plural } from "../../ui/format";
 import { useClosed } from "../../ui/use_closed";
-import { offerUndo } from "./undo_deletion";
+import { MARKERS_MAX, offerUndo } from "./undo_deletion";
 import type { Entry } from "./use_listing";
-
-/** More delete markers do not fit in the memory of every browser, so larger deletions have no Undo. */
-const MARKERS_MAX = 100_000;
 
 interface DeleteEntriesProps {
   bucket: string;
@@ -37,7 +34,12 @@ export function DeleteEntries({ bucket, entries, onChange, onDone, onClose }: De
     await versioning.recheck();
     let count = 0;
     const markers: DeleteMarker[] = [];
+    const failed = { count: 0, example: "" };
     const progress: DeletionProgress = {
+      onFailed: errors => {
+        failed.count += errors.length;
+        failed.example ||= errors[0] ?? "";
+      },
       onDeleted: (more, made) => {
         count += more;
         if (count <= MARKERS_MAX) markers.push(...made);
@@ -45,13 +47,19 @@ export function DeleteEntries({ bucket, entries, onChange, onDone, onClose }: De
       },
       isCancelled: () => isClosed.current,
     };
+    const left = [...folders];
     try {
       await deleteMany(bucket, await withoutReplacedMarkers(bucket, objects), progress);
-      for (const prefix of folders) await deleteAll({ bucket, prefix, withVersions }, progress);
+      for (const prefix of folders) {
+        await deleteAll({ bucket, prefix, withVersions }, progress);
+        left.shift();
+      }
+      if (failed.count > 0) throw new Error(failureText(failed.count, failed.example));
     } catch (error) {
       if (count === 0) throw error;
+      const unfinished = left.length > 0 ? ` These folders are not deleted: ${left.join(", ")}` : "";
       // The dialog closes, because a second attempt would add a second delete marker to the deleted objects.
-      notifications.show({ message: messageOf(error), color: "red", autoClose: false });
+      notifications.show({ message: messageOf(error) + unfinished, color: "red", autoClose: false });
     }
     onDone();
     if (count <= MARKERS_MAX) offerUndo({ bucket, markers, folders }, onChange);

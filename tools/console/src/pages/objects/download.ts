@@ -1,6 +1,7 @@
 import { notifications } from "@mantine/notifications";
 import { presignRequest, type ServiceRequest } from "../../aws/request";
 import { type ObjectName, pathOf, pathOfBucket } from "../../s3/names";
+import { listObjects } from "../../s3/objects";
 import { currentSession, request } from "../../session/session";
 import { baseName, plural } from "../../ui/format";
 
@@ -21,6 +22,9 @@ export async function downloadFolder(bucket: string, prefix: string): Promise<vo
   const what = { path: pathOfBucket(bucket), query: { archive: "zip", prefix } };
   // The browser would not say why a download has failed.
   const { headers } = await request({ ...what, query: { ...what.query, "dry-run": "true" } });
+  const { objects, next } = await listObjects({ bucket, prefix, maxKeys: 1 });
+  if (objects.length === 0 && !next)
+    throw new Error(`There is nothing to download: “${prefix || bucket}” is empty, or all its objects are deleted.`);
   saveAnswer(what);
   const leftOut = Number(headers.get("x-buckets-left-out"));
   if (leftOut > 0) {

@@ -162,6 +162,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
             prefix={prefix}
             selected={selection.selected}
             isPast={isPast}
+            withVersions={withVersions}
             onChange={reload}
             onDone={() => {
               selection.clear();

@@ -153,30 +153,39 @@ function TextPreview({ name, head, isTable }: PreviewProps & { isTable: boolean 
 }
 
 function CsvTable({ text }: { text: string }) {
-  const [header = [], ...rows] = parseCsv(text, CSV_ROWS_MAX + 1);
+  // One more row tells whether the table is complete.
+  const [header = [], ...read] = parseCsv(text, CSV_ROWS_MAX + 2);
+  const rows = read.slice(0, CSV_ROWS_MAX);
   return (
-    <Table.ScrollContainer minWidth={300} maxHeight="65dvh">
-      <Table stickyHeader withTableBorder verticalSpacing={6} fz="sm">
-        <Table.Thead>
-          <Table.Tr>
-            {header.map((field, column) => (
-              // biome-ignore lint/suspicious/noArrayIndexKey: columns may have the same name
-              <Table.Th key={column}>{field}</Table.Th>
-            ))}
-          </Table.Tr>
-        </Table.Thead>
-        <Table.Tbody>
-          {rows.map((row, index) => (
-            // biome-ignore lint/suspicious/noArrayIndexKey: rows have no names
-            <Table.Tr key={index}>
-              {row.map((field, column) => (
-                // biome-ignore lint/suspicious/noArrayIndexKey: fields have no names
-                <Table.Td key={column}>{field}</Table.Td>
+    <>
+      {read.length > rows.length && (
+        <Text size="xs" c="dimmed" mb="xs">
+          Only the first {CSV_ROWS_MAX} rows are shown. Download the file to see all of them.
+        </Text>
+      )}
+      <Table.ScrollContainer minWidth={300} maxHeight="65dvh">
+        <Table stickyHeader withTableBorder verticalSpacing={6} fz="sm">
+          <Table.Thead>
+            <Table.Tr>
+              {header.map((field, column) => (
+                // biome-ignore lint/suspicious/noArrayIndexKey: columns may have the same name
+                <Table.Th key={column}>{field}</Table.Th>
               ))}
             </Table.Tr>
-          ))}
-        </Table.Tbody>
-      </Table>
-    </Table.ScrollContainer>
+          </Table.Thead>
+          <Table.Tbody>
+            {rows.map((row, index) => (
+              // biome-ignore lint/suspicious/noArrayIndexKey: rows have no names
+              <Table.Tr key={index}>
+                {row.map((field, column) => (
+                  // biome-ignore lint/suspicious/noArrayIndexKey: fields have no names
+                  <Table.Td key={column}>{field}</Table.Td>
+                ))}
+              </Table.Tr>
+            ))}
+          </Table.Tbody>
+        </Table>
+      </Table.ScrollContainer>
+    </>
   );
 }

@@ -2,11 +2,13 @@ import { Button, Group, Text } from "@mantine/core";
 import { lazy, Suspense, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { deleteMany, withoutReplacedMarkers } from "../../s3/delete_all";
+import { snapshotOfBucket } from "../../s3/names";
 import { Download, FolderInput, Trash2, Undo2, X } from "../../ui/icons";
 import { useAction } from "../../ui/use_action";
 import { outermost } from "./arrange";
 import { DeleteEntries } from "./delete_entries";
 import { download, downloadFolder } from "./download";
+import { RestoreDeleted } from "./restore_deleted";
 import { SelectionSize } from "./selection_size";
 import { reportRestored } from "./undo_deletion";
 import type { Entry } from "./use_listing";
@@ -22,13 +24,15 @@ interface SelectionBarProps {
   selected: Entry[];
   /** Whether the entries are those of a time in the past. Their objects can only be downloaded. */
   isPast: boolean;
+  /** Whether versions and deleted objects are listed. A folder may then have only deleted objects. */
+  withVersions: boolean;
   /** Some were changed, and others were not. */
   onChange: () => void;
   onDone: () => void;
   onClear: () => void;
 }
 
-type DialogKind = "transfer" | "delete";
+type DialogKind = "transfer" | "delete" | "restore";
 
 /** What can be done with the selected entries of a folder. A dialog keeps its entries while its work changes the list. */
 export function SelectionBar(props: SelectionBarProps) {
@@ -43,20 +47,22 @@ export function SelectionBar(props: SelectionBarProps) {
           <TransferEntries {...dialogProps} entries={dialog.entries} prefix={prefix} />
         </Suspense>
       )}
+      {dialog?.kind === "restore" && <RestoreDeleted {...dialogProps} entries={dialog.entries} />}
       {dialog?.kind === "delete" && <DeleteEntries {...dialogProps} entries={dialog.entries} />}
     </>
   );
 }
 
 function Actions(props: SelectionBarProps & { onOpen: (kind: DialogKind, entries: Entry[]) => void }) {
-  const { bucket, prefix, selected, isPast, onChange, onDone, onClear, onOpen } = props;
+  const { bucket, prefix, selected, isPast, withVersions, onChange, onDone, onClear, onOpen } = props;
   const entries = outermost(selected);
   const mayDelete = useBucketRights(bucket, prefix).mayDelete && !isPast;
   const objects = entries.flatMap(entry => ("object" in entry ? [entry.object] : []));
-  const isDeleted = objects.length === entries.length && objects.every(one => one.isDeleteMarker && one.isLatest);
+  const hasFolders = objects.length < entries.length;
+  const isRestorable = withVersions && objects.every(one => one.isDeleteMarker && one.isLatest);
   const hasVersions = objects.some(object => object.versionId);
   // The size and the zip file of a folder would be those of the present.
-  const hasPastFolders = isPast && objects.length < entries.length;
+  const hasPastFolders = isPast && hasFolders;
   const save = useAction({
     mutationFn: async () => {
       for (const entry of entries) {
@@ -92,12 +98,12 @@ function Actions(props: SelectionBarProps & { onOpen: (kind: DialogKind, entries
           Download
         </Button>
       )}
-      {isDeleted && mayDelete && (
+      {isRestorable && mayDelete && (
         <Button
           {...button}
           leftSection={<Undo2 size={14} />}
           loading={restore.isPending}
-          onClick={() => restore.mutate()}
+          onClick={() => (hasFolders ? onOpen("restore", entries) : restore.mutate())}
         >
           Restore
         </Button>
@@ -105,7 +111,7 @@ function Actions(props: SelectionBarProps & { onOpen: (kind: DialogKind, entries
       {/* A copy of an old version would be the current one. */}
       {!hasVersions && !isPast && (
         <Button {...button} leftSection={<FolderInput size={14} />} onClick={() => onOpen("transfer", entries)}>
-          Copy or move…
+          {snapshotOfBucket(bucket) ? "Copy…" : "Copy or move…"}
         </Button>
       )}
       {mayDelete && (

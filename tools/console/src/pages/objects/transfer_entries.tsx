@@ -3,7 +3,7 @@ import { notifications } from "@mantine/notifications";
 import { useState } from "react";
 import { confirmExposure } from "../../policy/exposure";
 import { transferAll } from "../../s3/move";
-import { bucketNameProblem } from "../../s3/names";
+import { bucketNameProblem, snapshotOfBucket } from "../../s3/names";
 import { useBuckets, usePromisedVersioning } from "../../s3/queries";
 import { ActionModal } from "../../ui/action_modal";
 import { baseName, plural } from "../../ui/format";
@@ -27,8 +27,10 @@ interface TransferEntriesProps {
 export default function TransferEntries(props: TransferEntriesProps) {
   const { bucket, prefix, entries, onChange, onDone, onClose } = props;
   const [single] = entries.length === 1 ? entries : [];
-  const [isMove, setMove] = useState(true);
-  const [toBucket, setToBucket] = useState(bucket);
+  // Nothing can be moved out of a snapshot, or copied into it.
+  const snapshot = snapshotOfBucket(bucket);
+  const [isMove, setMove] = useState(!snapshot);
+  const [toBucket, setToBucket] = useState(snapshot?.bucket ?? bucket);
   // A search also finds entries in subfolders.
   const present = single ? folderAndName(single) : { folder: prefix, name: undefined };
   const [folder, setFolder] = useState(present.folder);
@@ -66,7 +68,7 @@ export default function TransferEntries(props: TransferEntriesProps) {
   };
   return (
     <ActionModal
-      title={`Copy or move ${single ? baseName(keyOf(single)) : plural(entries.length, "entry", "entries")}`}
+      title={`${snapshot ? "Copy" : "Copy or move"} ${single ? baseName(keyOf(single)) : plural(entries.length, "entry", "entries")}`}
       action={isMove ? "Move" : "Copy"}
       isStoppable
       isDisabled={problem !== undefined || Boolean(bucketNameProblem(toBucket)) || nowhere !== undefined}
@@ -78,15 +80,17 @@ export default function TransferEntries(props: TransferEntriesProps) {
       }
       onClose={onClose}
     >
-      <SegmentedControl
-        aria-label="What to do"
-        value={isMove ? "move" : "copy"}
-        onChange={value => setMove(value === "move")}
-        data={[
-          { value: "move", label: "Move" },
-          { value: "copy", label: "Copy" },
-        ]}
-      />
+      {!snapshot && (
+        <SegmentedControl
+          aria-label="What to do"
+          value={isMove ? "move" : "copy"}
+          onChange={value => setMove(value === "move")}
+          data={[
+            { value: "move", label: "Move" },
+            { value: "copy", label: "Copy" },
+          ]}
+        />
+      )}
       <Autocomplete
         label="To the bucket"
         data={buckets.data?.map(found => found.name) ?? []}

@@ -9,6 +9,9 @@ import { useAction } from "../../ui/use_action";
 /** Long enough to notice a mistake. Later, deleted objects can still be restored one by one. */
 const SHOWN_MS = 20_000;
 
+/** More delete markers do not fit in the memory of every browser, so larger deletions have no Undo. */
+export const MARKERS_MAX = 100_000;
+
 interface Deletion {
   bucket: string;
   markers: { key: string; versionId?: string }[];

@@ -8,6 +8,9 @@ import { Section } from "../../ui/section";
 
 const UsageChart = lazy(() => import("../../ui/usage_chart"));
 
+/** Chunks are padded, so objects can take this much more than their length. */
+const PADDED = 1.01;
+
 export function Capacity({ info }: { info: ServerInfo }) {
   const { capacities } = info.judgement;
   const { storedBytes = 0, freeBytes = 0, unknownDisks = 0 } = capacities.find(of => of.class === null) ?? {};
@@ -16,6 +19,9 @@ export function Capacity({ info }: { info: ServerInfo }) {
   const color = share >= 95 ? "red" : share >= 85 ? "yellow" : "blue";
   const history = useUsageHistory().data;
   const sharing = useSharing().data;
+  // The disks tell something else: new small objects have no chunks yet, and those of deleted objects are freed later.
+  const inBuckets = sharing?.usedBytes;
+  const onDisks = capacities.reduce((sum, of) => sum + of.storedBytes, 0);
   const growth = history && growthPerDay(history);
   // Compressed objects take less than their length.
   const taken = storedBytes / (history?.at(-1)?.bytes || storedBytes || 1);
@@ -27,7 +33,7 @@ export function Capacity({ info }: { info: ServerInfo }) {
             {formatBytes(freeBytes)} free
           </Text>
           <Text size="sm" c="dimmed">
-            {formatBytes(storedBytes)} stored
+            {formatBytes(inBuckets ?? storedBytes)} stored
           </Text>
         </Group>
         <Progress value={share} color={color} size="lg" aria-label={`${Math.round(share)} % used`} />
@@ -36,6 +42,12 @@ export function Capacity({ info }: { info: ServerInfo }) {
             ? `Estimated, because ${plural(unknownDisks, "disk")} did not report.`
             : history && growthText(growth && growth * taken, freeBytes)}
         </Text>
+        {inBuckets !== undefined && onDisks > inBuckets * PADDED && (
+          <Text size="sm" c="dimmed">
+            Other use: {formatBytes(onDisks - inBuckets)} for snapshots, and for deleted objects whose space is not free
+            yet.
+          </Text>
+        )}
         {classes.map(of => (
           <Text key={of.class} size="sm" c="dimmed">
             Storage class {of.class}: {formatBytes(of.freeBytes)} free, {formatBytes(of.storedBytes)} stored.

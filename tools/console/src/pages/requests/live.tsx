@@ -1,7 +1,14 @@
 import { Button, Group, Select, SimpleGrid, Skeleton, Switch, Text, TextInput } from "@mantine/core";
 import { useDebouncedValue, useDisclosure } from "@mantine/hooks";
 import { useState } from "react";
-import { matches, NO_FILTER, type RequestFilter, type RequestSummary, summarize } from "../../admin/live_requests";
+import {
+  matches,
+  NO_FILTER,
+  type RequestFilter,
+  type RequestSummary,
+  sampleOf,
+  summarize,
+} from "../../admin/live_requests";
 import type { LiveRequest } from "../../admin/types";
 import { CountInput } from "../../ui/count_input";
 import { EmptyState } from "../../ui/empty_state";
@@ -30,6 +37,7 @@ export function Live() {
   const { watch, error, refetch, clear } = useWatch(isPaused, sentFilter);
   const all = watch?.requests ?? [];
   const shown = all.filter(({ request }) => matches(request, filter));
+  const sample = sampleOf(shown, filter);
   const hasNodes = new Set(all.map(({ request }) => request.node)).size > 1;
   const openDetails = (request: LiveRequest) => {
     setChosen(request);
@@ -62,7 +70,13 @@ export function Live() {
       {watch && (
         <>
           <Section>
-            <Summary summary={summarize(watch, shown)} />
+            <Summary summary={summarize(watch, sample)} />
+            {sample.length < shown.length && (
+              <Text size="xs" c="dimmed" mt="sm">
+                The figures leave out {plural(shown.length - sample.length, "request")} from a time with another filter,
+                in which the other requests were not recorded.
+              </Text>
+            )}
           </Section>
           <Section p={0} className="section requests">
             <Filters filter={filter} onChange={setFilter} operations={all.map(({ request }) => request.operation)} />
@@ -128,12 +142,12 @@ function Filters({ filter, onChange, operations }: FiltersProps) {
   return (
     <Group p="md" gap="sm">
       <TextInput
-        placeholder="Bucket, key, user, client, error or request id"
-        aria-label="Bucket, key, user, client, error or request id"
+        placeholder="Bucket, key, user, client, status, error or request id"
+        aria-label="Bucket, key, user, client, status, error or request id"
         leftSection={<Search size={16} />}
         value={filter.text}
         onChange={event => change({ text: event.currentTarget.value })}
-        flex="2 1 21rem"
+        flex="2 1 24rem"
       />
       <Select
         placeholder="All operations"

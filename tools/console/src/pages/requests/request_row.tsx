@@ -1,5 +1,5 @@
 import { Badge, UnstyledButton } from "@mantine/core";
-import { callerName, errorMessageOf } from "../../admin/live_requests";
+import { callerName, errorMessageOf, failedKeysOf } from "../../admin/live_requests";
 import type { LiveRequest } from "../../admin/types";
 import { pageLink, TextLink } from "../../router";
 import { bucketNameProblem } from "../../s3/names";
@@ -32,6 +32,7 @@ interface RequestRowProps {
 /** Two lines in each column. A click anywhere but on the link opens the details. */
 export function RequestRow({ request, hasNode, onOpen }: RequestRowProps) {
   const { time, node, client, operation, status, error, durationUs, receivedBytes, sentBytes } = request;
+  const [failed] = failedKeysOf(request);
   return (
     <div className="request-row">
       <span role="cell" className="request-wide">
@@ -39,14 +40,14 @@ export function RequestRow({ request, hasNode, onOpen }: RequestRowProps) {
         {hasNode && <small title={node}>{node}</small>}
       </span>
       <span role="cell">
-        <StatusBadge status={status} />
+        <StatusBadge status={failed?.status ?? status} />
         {error && <small title={errorMessageOf(request) ?? error}>{error}</small>}
       </span>
       <span role="cell">
         <UnstyledButton className="request-open" onClick={onOpen} aria-haspopup="dialog">
           {operation}
         </UnstyledButton>
-        <ResourceLink request={request} />
+        <ResourceLink bucket={request.bucket} name={failed?.key ?? request.key} />
       </span>
       <span role="cell" className="numeric">
         <span className={request.longestWait && "slow-duration"}>{formatMicros(durationUs)}</span>
@@ -70,7 +71,7 @@ export function StatusBadge({ status }: { status: number }) {
 }
 
 /** To the object browser, if the name is one that a bucket can have. */
-function ResourceLink({ request: { bucket, key } }: { request: LiveRequest }) {
+function ResourceLink({ bucket, name: key }: { bucket: string; name: string }) {
   if (!bucket) return null;
   const name = key ? `${bucket}/${key}` : bucket;
   if (bucketNameProblem(bucket)) return <small title={name}>{name}</small>;

@@ -1,6 +1,13 @@
 import { useQuery, useQueryClient } from "@tanstack/react-query";
 import { getLiveRequests } from "../../admin/client";
-import { addAnswer, type RequestFilter, traceFilter, type Watch, withoutRequests } from "../../admin/live_requests";
+import {
+  addAnswer,
+  filterJson,
+  type RequestFilter,
+  traceFilter,
+  type Watch,
+  withoutRequests,
+} from "../../admin/live_requests";
 import { unlessRefused } from "../../ui/queries";
 
 const INTERVAL_MS = 1000;
@@ -16,9 +23,8 @@ export function useWatch(isPaused: boolean, filter: RequestFilter) {
   const { data, error, refetch } = useQuery({
     queryKey,
     queryFn: async () => {
-      const sent = traceFilter(filter);
-      const json = JSON.stringify(sent);
-      const answer = await getLiveRequests(sent, known()?.positions[json]);
+      const json = filterJson(filter);
+      const answer = await getLiveRequests(traceFilter(filter), known()?.positions[json]);
       // Read again: the list may have been cleared meanwhile.
       return addAnswer(known(), answer, Date.now(), json);
     },

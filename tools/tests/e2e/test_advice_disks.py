@@ -53,6 +53,21 @@ def test_a_rebalancing_says_that_an_earlier_change_is_paused():
         assert read(node, "kept", "key") == DATA
 
 
+def test_a_disk_that_fails_during_a_change_is_declared_lost_and_removed():
+    with new_node() as node:
+        shell = Shell(node.start())
+        store(node, "kept", "key")
+        shell.run("bucketsctl job pause")
+        shell.run(quoted("bucketsctl", "disk", "add", *new_disks(node, 1), "--disks", node.pattern))
+        wait_until(lambda: node.info()["moves"], 120, node.info)
+        damage.empty(node.disks[0])
+        wait_until(lambda: node.info()["sets"][0]["disks"][0]["condition"] == "missing", 120, node.info)
+        shell.follow(shell.refusal("bucketsctl disk remove 0"), "bucketsctl recover")
+        shell.run("bucketsctl disk remove 0 && bucketsctl job resume")
+        wait_until(lambda: node.info()["verdict"] == "safe", 120, node.info)
+        assert read(node, "kept", "key") == DATA
+
+
 def test_the_schedule_that_a_reverted_rebalancing_has_ended_is_set_again(uneven_set):  # noqa: F811
     node = uneven_set
     shell = Shell(node)

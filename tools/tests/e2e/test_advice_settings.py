@@ -333,12 +333,14 @@ def status_with(site, words):
 
 
 def test_sites_are_joined_and_mended_as_their_messages_say():
-    with deployments("east", "west") as (east, west):
+    with deployments("east", "west", "north") as (east, west, north):
         shell = Shell(east)
         store(east, "kept", "key")
         add = shell.refusal(f"bucketsctl site update west --url {west.endpoint}")
-        wrong = f"{advised(add, 'bucketsctl site add')} {site_arguments(west, east)} --own-url http://127.0.0.1:{free_port()}"
-        Shell(west).follow(shell.refusal(wrong), "bucketsctl site update", NAME="east", URL=east.endpoint)
+        add = f"{advised(add, 'bucketsctl site add')} {site_arguments(west, east)}"
+        assert "nothing was changed" in shell.refusal(f"{add} --own-url http://127.0.0.1:{free_port()}")
+        # Before the sites share a key, west cannot tell east from another server that refuses its request.
+        Shell(west).follow(shell.refusal(f"{add} --own-url {north.endpoint}"), "bucketsctl site update", NAME="east", URL=east.endpoint)
         store(west, "from-west", "key")
         west.wait_until_sent()
         assert east.keys("from-west") == west.keys("kept") == ["key"]

@@ -85,18 +85,23 @@ def history(node: Bucketsd) -> list[dict]:
 
 
 @pytest.mark.full
-def test_a_typo_in_the_url_of_this_site_is_corrected_here(page):
+def test_a_wrong_url_of_this_site_is_not_saved(page):
     with deployments("east", "west") as (east, west):
         assert "west cannot reach east" in east.add(west, "--own-url", west.endpoint, check=False).stderr
+        assert east.others() == west.others() == {}
+        east.add(west)
         enter(page, east)
         go(page, "Sites")
         button(page, "Edit this site’s URL").click()
+        fill_in(page, {"URL of this site": f"http://127.0.0.1:{free_port()}"})
         button(page, "Save").click()
         expect(page.get_by_role("dialog").get_by_role("alert")).to_contain_text("west keeps the former URL of east")
-        fill_in(page, {"URL of this site": east.endpoint})
+        assert json.loads(east.control("site", "status", "--json").stdout)["own"]["url"] == east.endpoint
+        moved = east.endpoint.replace("127.0.0.1", "localhost")
+        fill_in(page, {"URL of this site": moved})
         button(page, "Save").click()
-        expect(page.get_by_text(f"This is the site east at {east.endpoint}.")).to_be_visible()
-        assert west.others()["east"]["address"]["url"] == east.endpoint
+        expect(page.get_by_text(f"This is the site east at {moved}.")).to_be_visible()
+        assert west.others()["east"]["address"]["url"] == moved
         west.client().create_bucket(Bucket="from-west")
         west.client().put_object(Bucket="from-west", Key="cat")
         west.wait_until_sent()

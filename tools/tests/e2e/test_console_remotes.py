@@ -113,6 +113,13 @@ def test_a_new_target_receives_objects(page, server, s3, bucket):
         s3.put_object(Bucket=bucket, Key="new", Body=b"new")
         wait_until(lambda: other.keys("copies") == ["new"])
 
+        page.get_by_role("button", name="Remove offsite").click()
+        dialog.get_by_role("button", name="Remove").click()
+        expect(dialog.get_by_role("alert")).to_contain_text(bucket)
+        s3.delete_bucket_replication(Bucket=bucket)
+        dialog.get_by_role("button", name="Remove").click()
+        expect(page.get_by_role("listitem").filter(has_text="offsite")).to_have_count(0)
+
 
 def test_a_target_of_notifications_is_added_changed_and_removed(page, server, s3, bucket):
     with webhook() as (url, received):
@@ -122,7 +129,7 @@ def test_a_target_of_notifications_is_added_changed_and_removed(page, server, s3
         submit(dialog, right)
         expect(dialog).to_be_hidden()
         page.get_by_role("button", name="Add a rule").click()
-        page.get_by_label("Name of the target").fill("orders")
+        page.get_by_label("Name of the target").select_option("orders")
         page.get_by_role("button", name="Save").click()
         expect(page.get_by_role("button", name="Save")).to_be_hidden()
         s3.put_object(Bucket=bucket, Key="new")

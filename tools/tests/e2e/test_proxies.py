@@ -246,7 +246,7 @@ def test_the_node_sees_https_and_hides_its_metrics(proxy):
         assert wire.send("GET", "/metrics").status in (403, 404)
 
 
-def test_the_console_works(proxy, tmp_path):
+def test_the_console_and_its_links_work(proxy, tmp_path):
     content = body(20 * MIB, proxy.name)
     (file := tmp_path / f"{proxy.name} a+b.bin").write_bytes(content)
     proxy.node.client().create_bucket(Bucket=f"behind-{proxy.name}")
@@ -263,6 +263,18 @@ def test_the_console_works(proxy, tmp_path):
         page.get_by_role("link", name=file.name).click()
         with page.expect_download() as saved:
             page.get_by_role("dialog", name=file.name).get_by_text("Download", exact=True).click()
+        assert_same(pathlib.Path(saved.value.path()).read_bytes(), content)
+
+        page.keyboard.press("Escape")
+        page.get_by_role("button", name="Link to folder").click()
+        page.get_by_role("button", name="Create link").click()
+        link = page.get_by_role("textbox", name="Link", exact=True).input_value()
+        assert link.startswith(f"https://{proxy.host}/_share/")
+        visitor = browser.new_page(ignore_https_errors=True)
+        visitor.goto(link)
+        with visitor.expect_download() as saved:
+            visitor.get_by_role("link", name=file.name).click()
+        assert saved.value.url.startswith(link)
         assert_same(pathlib.Path(saved.value.path()).read_bytes(), content)
 
 

@@ -34,14 +34,14 @@ fn field(line: &str, at: usize) -> &str {
 
 #[test]
 fn the_lines_of_all_cores_are_stored_as_one_object_within_seconds() {
-    let options = Options::default();
+    let options = &Options::default();
     with_options(0, options.clone(), |fixture| async move {
         let mut root = fixture.client().await;
         root.put("/photos", "").await.expect(200);
         root.put("/logs", "").await.expect(200);
         root.put("/photos?logging", to_bucket("logs")).await.expect(200);
         root.put("/photos/cat", "x").await.expect(200);
-        let mut on_other_core = fixture.client_on(fixture.connect_with(options).await);
+        let mut on_other_core = fixture.client_on(fixture.connect_with(options.clone()).await);
         on_other_core.write("GET /photos/dog HTTP/1.1\r\nHost: h\r\n\r\n").await;
         on_other_core.reply("GET").await.expect(403);
         fixture.env.sleep(Duration::from_secs(11)).await;

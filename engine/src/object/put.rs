@@ -273,12 +273,15 @@ impl Store {
             checksum: stored_checksum.or_else(|| Some(checksum.clone())),
             part,
         };
+        // Clients repeat the checksum of a part when they complete the upload, and with SSE-C they then need the
+        // key. A client that has not asked for checksums does not send the key there.
+        let is_checksum_shown = request.customer_key.is_none() || expected.is_some() || sent.is_some();
         let info = PartInfo {
             number: request.number,
             size,
             etag: etag.text(),
             modified_unix_ms: record.modified_unix_ms,
-            checksum: Some(checksum),
+            checksum: is_checksum_shown.then_some(checksum),
         };
         commit_part(core, &request, &upload, &owner, record, &stored).await?;
         count(&core.counters.bytes_written, size);

@@ -140,6 +140,19 @@ def test_a_multipart_copy_does_not_lose_the_encryption_of_its_source(s3, bucket,
         assert_same(copy["Body"].read(), data)
 
 
+@pytest.mark.parametrize("asked", [{}, {"ChecksumAlgorithm": "CRC32"}], ids=["no algorithm", "CRC32"])
+def test_the_result_of_a_copied_part_completes_an_upload_with_the_key_of_a_client(s3, bucket, asked):
+    s3.put_object(Bucket=bucket, Key="source", Body=b"text")
+    where = {"Bucket": bucket, "Key": "copy"}
+    where["UploadId"] = s3.create_multipart_upload(**where, **SSE_C, **asked)["UploadId"]
+    result = s3.upload_part_copy(**where, PartNumber=1, CopySource=f"{bucket}/source", **SSE_C)["CopyPartResult"]
+    # Like minio-go, repeat the checksums of the result, but send the key again only if checksums were asked for.
+    part = {name: value for name, value in result.items() if name != "LastModified"}
+    assert ("ChecksumCRC32" in part) == bool(asked)
+    s3.complete_multipart_upload(**where, MultipartUpload={"Parts": [{"PartNumber": 1, **part}]}, **(SSE_C if asked else {}))
+    assert read(s3, bucket, "copy", "customer")["Body"].read() == b"text"
+
+
 def test_a_bucket_encrypts_by_default(s3, bucket):
     with refused(404, "ServerSideEncryptionConfigurationNotFoundError"):
         s3.get_bucket_encryption(Bucket=bucket)

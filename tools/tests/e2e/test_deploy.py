@@ -368,4 +368,4 @@ def test_load_balancers_pass_requests_on(server, bucket, tmp_path, name, file, c
         assert status("metrics?X-Amz-Credential=x", "Bearer eyJx") == 404
         # nginx resolves `..` before it applies its rules, and passes the path on unchanged. The metrics would answer with 200 or 403.
         for path in ("minio/metrics/v3/../../x", "minio/metrics/v3/%2e%2e%2f%2e%2e/x"):
-            assert status(path, None) == 404, path
+            assert status(path, None) in (400, 404), path

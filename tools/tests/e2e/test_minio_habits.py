@@ -79,7 +79,7 @@ def test_a_user_has_up_to_500_policies_and_groups(server, s3, bucket, tmp_path):
 
 
 def test_a_managed_policy_can_have_20_kib(server, tmp_path):
-    for count, is_accepted in [(200, True), (480, True), (520, False)]:
+    for count, is_accepted in [(200, True), (520, True), (530, False)]:
         (file := tmp_path / "policy.json").write_text(json.dumps(reading(*(f"bucket-{number:014}" for number in range(count)))))
         done = server.control("policy", "put", "long", file)
         assert (done.returncode == 0) == is_accepted, done

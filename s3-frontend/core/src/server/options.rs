@@ -3,13 +3,13 @@
 use super::admission::NodeUsage;
 use super::console::ConsoleFiles;
 use super::event_targets::EventTargets;
-use super::logs::access_log::PooledLogLines;
 use super::minio_options::MinioOptions;
 use super::path_prefix::PathPrefix;
 use super::plain_http::AllowedHttp;
 use super::redirect_options::Redirects;
 use super::replication_options::Replication;
 use super::telemetry::audit_log::AuditLog;
+use super::telemetry::log_lines::PooledLogLines;
 use super::telemetry::span_queue::Spans;
 use super::telemetry::trace::Trace;
 use crate::protocol::http::head::Head;

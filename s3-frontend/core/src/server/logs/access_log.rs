@@ -5,7 +5,7 @@
 //! - A request never waits for the log. Logging is best effort, as at AWS: if the buffer is full, lines are
 //!   dropped and counted, and a crash loses the lines that are not written yet.
 //! - Lines are written within seconds, so that a crash loses few. The cores of a node pool their lines
-//!   ([`PooledLogLines`]), so that the number of log objects does not grow with the number of cores.
+//!   (`Options::log_lines`), so that the number of log objects does not grow with the number of cores.
 //! - Lines that one client can cause in bulk may fill only part of the buffer, so that room remains for other
 //!   lines ([`Rank`]). Client-supplied texts are truncated.
 //! - Writing a log object does not count as a request, so a bucket that receives its own log does not log
@@ -22,6 +22,7 @@ use crate::protocol::s3::route::{Operation, is_subresource};
 use crate::server::call::{SignatureInfo, SignaturePlace};
 use crate::server::options::Serves;
 use crate::server::snapshot_names;
+use crate::server::telemetry::log_lines::{EARLY_BYTES, Lines};
 use crate::server::{Shared, quota};
 use buckets_engine::api::{BucketDocument, BucketInfo, PutRequest};
 use buckets_engine::core::Next;
@@ -32,11 +33,9 @@ use buckets_policy::IdentityKind;
 use buckets_ring::id::BucketId;
 use serde_json::Value;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
-use std::mem;
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The memory for buffered log lines, in bytes. Lines that are currently being written do not count.
@@ -44,8 +43,6 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 /// The memory for the buffered log lines of one bucket and day, in bytes, so that a busy bucket does not make
 /// other buckets lose lines.
 const BUCKET_BYTES_MAX: usize = WAITING_BYTES_MAX / 4;
-/// Once this many bytes are buffered, the lines are written before the regular interval is over.
-const EARLY_BYTES: usize = 1 << 20;
 const _: () = assert!(EARLY_BYTES < Rank::RefusedKey.share_of(BUCKET_BYTES_MAX));
 /// How often to check whether buffered lines are due to be written. The interval is short because a busy
 /// bucket fills its share of the memory in a few hundred milliseconds.
@@ -93,44 +90,6 @@ enum Rank {
 impl Rank {
     const fn share_of(self, bytes: usize) -> usize {
         bytes / 4 * self as usize
-    }
-}
-
-/// Log lines that are not written yet.
-#[derive(Debug, Default)]
-struct Lines {
-    /// The lines, keyed by bucket and day, because with some settings a log object covers a single day.
-    by_bucket: BTreeMap<(BucketId, u64), Vec<u8>>,
-    bytes: usize,
-    /// When the oldest line was added.
-    since: Option<Instant>,
-}
-
-impl Lines {
-    fn add(&mut self, of: (BucketId, u64), lines: &[u8], now: Instant) {
-        self.bytes += lines.len();
-        self.since.get_or_insert(now);
-        self.by_bucket.entry(of).or_default().extend_from_slice(lines);
-    }
-}
-
-/// The lines that the servers of a node have handed over. The server that finds them due writes them all.
-#[derive(Debug, Default)]
-pub struct PooledLogLines(Mutex<Lines>);
-
-impl PooledLogLines {
-    fn lines(&self) -> MutexGuard<'_, Lines> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Adds `new` to the pool. Returns all lines if they are many, or if the oldest has waited for `every`.
-    fn exchange(&self, new: Lines, now: Instant, every: Duration) -> Lines {
-        let mut pooled = self.lines();
-        for (of, lines) in &new.by_bucket {
-            pooled.add(*of, lines, new.since.unwrap_or(now));
-        }
-        let is_old = pooled.since.is_some_and(|since| now.since(since) >= every);
-        if is_old || pooled.bytes >= EARLY_BYTES { mem::take(&mut *pooled) } else { Lines::default() }
     }
 }
 
@@ -197,7 +156,7 @@ pub(in crate::server) fn write_logs(shared: &Rc<Shared>) {
         shared.access_log.is_writing.set(false);
         let env = shared.env.clone();
         let added = shared.access_log.added.clone();
-        let is_empty = shared.access_log.lines.borrow().bytes + shared.options.log_lines.lines().bytes == 0;
+        let is_empty = shared.access_log.lines.borrow().bytes + shared.options.log_lines.bytes() == 0;
         Next::When(Box::pin(async move {
             if is_empty {
                 env.timeout(IDLE_INTERVAL, added.notified()).await;

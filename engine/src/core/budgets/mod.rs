@@ -24,11 +24,14 @@ const BODY_MEMORY_SHARE: usize = 16;
 /// Slow uploads must leave 1/8 of the memory for bodies to the other requests of their sender.
 const SPARE_BODY_SHARE: usize = 8;
 /// On a node with ample memory, the buffers and small stripes of slow uploads may use 1/2 of the available
-/// memory that is left beside the budgets for bodies and compression.
+/// memory that is left beside requests, bodies and compression.
 const SLOW_UPLOAD_SHARE: usize = 2;
 /// On a node with ample memory, the stripes of usual size that slow clients are sending may use 1/4 of the
-/// available memory that is left beside the budgets for bodies and compression.
+/// available memory that is left beside requests, bodies and compression.
 const SLOW_STRIPE_SHARE: usize = 4;
+/// The memory that the requests in progress on one core may hold without a reservation, such as the first bytes
+/// of uploads that wait for memory.
+const REQUESTS_BYTES: usize = 256 << 20;
 /// New slow uploads get stripes of usual size until they fill 1/8 of the budget for such stripes, or as much as
 /// 1/4 of the memory for bodies if that is more. The rest is left to uploads that become slow later.
 const MANY_SLOW_STRIPES_SHARE: usize = 8;
@@ -145,7 +148,7 @@ impl Budgets {
         let limited = of_core / LIMITED_SLOW_UPLOAD_SHARE;
         let slow_uploads = ample.max(limited).max(2 * body_bytes) / BYTES_PER_SLOW_UPLOAD;
         // Slow uploads can fill all of these budgets at once, so the sum must stay below the core's memory.
-        let left = ample.saturating_sub(body_bytes + compression_bytes_max);
+        let left = ample.saturating_sub(REQUESTS_BYTES + body_bytes + compression_bytes_max);
         let slow_upload_bytes = (left / SLOW_UPLOAD_SHARE).max(limited).max(body_bytes);
         let slow_stripe_bytes = (left / SLOW_STRIPE_SHARE).max(body_bytes / 2);
         let many_slow_stripes = (slow_stripe_bytes / MANY_SLOW_STRIPES_SHARE).max(body_bytes / 4);

@@ -22,6 +22,9 @@ const SOCKET_BUFFER_BYTES: usize = 256 << 10;
 /// A node takes one slow transfer for each 256 KiB of its memory. Such a transfer needs at most half of that,
 /// mostly in the kernel's socket buffers.
 const MEMORY_PER_SLOW_TRANSFER: u64 = 256 << 10;
+/// A node serves at most one request at a time for each MiB of its memory. An upload that waits for memory can
+/// already hold a quarter of that.
+const MEMORY_PER_REQUEST: u64 = 1 << 20;
 
 /// Returns the number of cores and the limits of the engine. Logs each restriction that the machine's limits
 /// cause.
@@ -97,10 +100,13 @@ pub(super) fn limits(sizing: &Sizing, cores: usize) -> Limits {
     let connections = if saves_on_sockets(sizing) { 2 * usual.in_flight_max } else { usual.connections_max };
     let slow_transfers =
         real::memory_limit().map(|bytes| (bytes / MEMORY_PER_SLOW_TRANSFER) as usize / cores);
+    let requests = real::memory_limit().map_or(usize::MAX, |bytes| {
+        ((bytes / cores as u64).max(CORE_BYTES_MIN) / MEMORY_PER_REQUEST) as usize
+    });
     Limits {
         slow_transfers_max: slow_transfers.unwrap_or(usual.slow_transfers_max),
         connections_max: sizing.of_core(connections, cores),
-        in_flight_max: sizing.of_core(usual.in_flight_max, cores),
+        in_flight_max: usual.in_flight_max.min(requests),
         document_bytes_max: sizing.of_core(usual.document_bytes_max, cores),
         response_bytes_max: sizing.of_core(usual.response_bytes_max, cores),
         query_bytes_max: sizing.memory_bytes().map_or(usual.query_bytes_max, |bytes| bytes / QUERY_SHARE),

@@ -201,10 +201,14 @@ fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade() {
                 |effect| policy_of([json!({ "Effect": effect, "Action": "admin:ChangeMyPassword" })]);
             root.put(ADD, new_action("Allow")).await.expect(200);
             root.put(ADD, long_policy(6 << 10, false)).await.expect(200);
+            root.put("/bucket?policy", long_policy(20 << 10, true)).await.expect(204);
+            // An import limits each statement of a policy with a denial to unsigned requests.
+            let written = long_policy(19 << 10, true).replacen("Allow", "Deny", 1);
+            let imported = translate_imported(&written, PolicyKind::Bucket("bucket")).unwrap();
             let new = [
                 ("/minio/admin/v3/add-canned-policy?name=fixed", new_action("Deny")),
                 (ADD, long_policy(20 << 10, false)),
-                ("/bucket?policy", long_policy(20 << 10, true)),
+                ("/bucket?policy", imported.into_owned()),
             ];
             for (target, text) in new {
                 let reply = root.put(target, text).await;
@@ -217,12 +221,6 @@ fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade() {
                 assert!(refusal.contains("at most 20 KiB"), "{refusal}");
             }
             if level == 13 {
-                anonymous(&fixture, "GET", "/bucket/last", "").await.expect(200);
-                // An import extends the statements beyond the ordinary limit.
-                let written = long_policy(20 << 10, true);
-                let imported = translate_imported(&written, PolicyKind::Bucket("bucket")).unwrap();
-                assert!(imported.len() > 20 << 10);
-                root.put("/bucket?policy", imported.into_owned()).await.expect(204);
                 anonymous(&fixture, "GET", "/bucket/last", "").await.expect(200);
                 let shown = root.get("/minio/admin/v3/info-canned-policy?name=long").await.expect(200).text();
                 root.put(ADD, shown).await.expect(200);

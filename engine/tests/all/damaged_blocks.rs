@@ -330,7 +330,10 @@ fn a_backup_of_a_fork_has_every_object_that_clients_can_read() {
     run(&node, async |store| {
         store.create_bucket(BUCKET, "").await.unwrap();
         for number in 0..KEYS {
-            put(store, &key(number), Content { seed: 1, len: 0 }, WriteCondition::Always).await.unwrap();
+            // The row of an inline body lies before the rows that name null versions. So the first object's body
+            // keeps look-ups from skipping the object's table by its range of keys.
+            let content = Content { seed: 1, len: (number == 0).into() };
+            put(store, &key(number), content, WriteCondition::Always).await.unwrap();
         }
         let fork = NewBucket { name: FORK.to_owned(), ..NewBucket::default() };
         store.add_fork(fork, &store.bucket(BUCKET).await.unwrap(), None).await.unwrap();
@@ -347,7 +350,7 @@ fn a_backup_of_a_fork_has_every_object_that_clients_can_read() {
                 readable.push(key);
             }
         }
-        assert!(missed_by_id > 0, "no look-up by id needs the damaged block, so nothing is tested");
+        assert!(missed_by_id > 0, "none of {} look-ups by id needs the damaged block", readable.len());
 
         let fork = store.bucket(FORK).await.unwrap();
         let mut saved = Vec::new();

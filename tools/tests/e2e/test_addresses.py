@@ -142,6 +142,7 @@ def test_nodes_restart_with_their_first_urls_after_one_was_added_and_another_rem
         wait_until(first.has_shares, 300, first.info)
         if is_down:
             removed.kill()
+            wait_until(lambda: "node remove" in first.beside("info", check=False), 120, first.info)
         run("bucketsctl", "node", "remove", name(removed), "--wait", check=True, timeout=300, environment=first.environment())
         if is_down:
             removed.spawn()

@@ -112,10 +112,12 @@ impl History {
         let states_moves =
             current.len() == self.present.len() && current.iter().any(|node| !self.present.contains(node));
         let moved = if states_moves { by_position(&self.present, &current) } else { Addresses::new() };
-        if owners.iter().any(|owner| moved.get(owner) == Some(own)) {
+        let former = self.is_former_list(&given).then(|| by_position(&self.ever, &given));
+        let is_confirmed = |moves: &Addresses| owners.iter().any(|owner| moves.get(owner) == Some(own));
+        if is_confirmed(&moved) && !former.as_ref().is_some_and(is_confirmed) {
             moved
-        } else if self.is_former_list(&given) {
-            by_position(&self.ever, &given)
+        } else if let Some(former) = former {
+            former
         } else if current.iter().any(|node| self.was_removed(node)) {
             Addresses::new()
         } else {
@@ -193,6 +195,7 @@ mod tests {
         assert_eq!(moves("abcd", "abcd", "xyz", "xa"), "ax by cz");
         assert_eq!(moves("abcd", "acd", "abz", "aa"), "cz");
         assert_eq!(moves("abcd", "acd", "abz", "zc"), "cz");
+        assert_eq!(moves("abcd", "acd", "xbc", "xa"), "ax");
     }
 
     #[test]

@@ -370,13 +370,14 @@ impl Core {
 
     /// Counts the places for which a disk may be missing chunks whose repair is not queued yet. A move is
     /// counted even before the disk has noticed it, because noticing can take as long as a scan for moved
-    /// chunks.
+    /// chunks. Also counts the disk's moves that wait for uploads.
     fn count_unlisted(&self, disk: DiskIndex, counters: &mut CoreCounters) {
         let progress = &self.partitions.progress;
         let mut moves = self.map.incoming_moves(disk);
         if let Some(listed) = progress.listed_moves.borrow().get(&disk) {
             moves.retain(|incoming| !listed.contains(&incoming.name()));
         }
+        counters.moves_awaiting_uploads += progress.moves_awaiting_uploads.borrow().get(&disk).copied().unwrap_or(0);
         let damaged = progress.unlisted.borrow().get(&disk).copied().unwrap_or(0);
         counters.places_unlisted += damaged.max(moves.len() as u64);
         if damaged == 0 {

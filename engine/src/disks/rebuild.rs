@@ -238,6 +238,7 @@ async fn rebuild_missing(
         }
     }
     let mut complete = Vec::new();
+    let mut awaiting_uploads = 0;
     for incoming in incoming {
         let listed = queued.get_mut(&incoming.name()).filter(|queued| queued.scan.has_ended());
         let Some(Queued { began, .. }) = listed else { continue };
@@ -246,10 +247,19 @@ async fn rebuild_missing(
         if core.map.disks_for(incoming.partition).generation < incoming.moving.since {
             *began = core.env.now();
         }
-        if is_complete(core, index, incoming, *began).await {
+        let group = core.map.group_of(incoming.partition);
+        if are_repairs_pending(core, group, index).await {
+            continue;
+        }
+        // A writer with an older topology reports the chunks that it put on the former disk only when it commits.
+        // So the queue is checked again after all such writers have finished.
+        if !partition::have_writers_ended(core, incoming.partition, *began).await {
+            awaiting_uploads += 1;
+        } else if !are_repairs_pending(core, group, index).await {
             complete.push(ended(incoming));
         }
     }
+    core.partitions.progress.moves_awaiting_uploads.borrow_mut().insert(index, awaiting_uploads);
     end(core, complete).await;
 }
 
@@ -264,19 +274,6 @@ async fn end(core: &Rc<Core>, ended: Vec<EndedPhase>) {
     if !ended.is_empty() {
         core.attempted("record the end of moves", "", core.ask_root(root_op::EndPhases(ended)).await);
     }
-}
-
-/// Returns whether the disk has all chunks of a place that it has taken over. Also requires that all writes
-/// that started before `began` have finished.
-async fn is_complete(core: &Rc<Core>, index: DiskIndex, incoming: &PlaceMove, began: Instant) -> bool {
-    let group = core.map.group_of(incoming.partition);
-    if are_repairs_pending(core, group, index).await {
-        return false;
-    }
-    // A writer with an older topology reports the chunks that it put on the former disk only when it commits.
-    // So the queue is checked again after all such writers have finished.
-    partition::have_writers_ended(core, incoming.partition, began).await
-        && !are_repairs_pending(core, group, index).await
 }
 
 /// Removes the chunks of the places that have moved away from the disk. `outgoing` tracks the progress for

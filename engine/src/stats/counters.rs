@@ -180,6 +180,8 @@ counters! {
         recodes_awaiting_uploads,
         /// Partitions whose objects have the new erasure code, and that keep the former chunks for downloads that may still read them.
         recodes_awaiting_readers,
+        /// Moves to another disk that have copied all chunks, and wait for uploads that began before the move.
+        moves_awaiting_uploads,
         /// Objects that lifecycle rules have to check now, because they may have expired.
         objects_due,
         /// Objects, versions and uploads removed per second by lifecycle rules, averaged over the last minute.

@@ -42,6 +42,10 @@ pub struct RepairInfo {
     /// downloads that may still read them.
     #[serde(default, skip_serializing_if = "crate::is_zero")]
     pub recodes_awaiting_readers: u64,
+    /// The number of moves to another disk that have copied all chunks, and wait for uploads that began before
+    /// the move.
+    #[serde(default, skip_serializing_if = "crate::is_zero")]
+    pub moves_awaiting_uploads: u64,
     /// The number of Raft log entries by which disks lag behind their leaders. The small normal lag of
     /// healthy disks is not counted.
     pub entries_behind: u64,

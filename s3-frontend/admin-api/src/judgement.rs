@@ -208,7 +208,8 @@ impl ServerInfo {
             WorkStatus::running()
         } else if has_disk(DiskCondition::Rebuilding) || repairs.places_in_doubt() > 0 {
             // The nodes count no parts until they have found out which chunks are missing.
-            WorkStatus::new(WorkState::Running, "looking for chunks missing on the new disks")
+            let looking = || WorkStatus::new(WorkState::Running, "looking for chunks missing on the new disks");
+            self.wait_for_uploads().unwrap_or_else(looking)
         } else if !repairs.is_complete() || has_disk(DiskCondition::Unknown) {
             unknown
         } else {
@@ -228,8 +229,16 @@ impl ServerInfo {
             _ if status.state == WorkState::Running && !self.moves_lack_space_on.is_empty() => {
                 WorkStatus::waiting(format!("no space on {}", first_of(&self.moves_lack_space_on)))
             }
+            _ if status.state == WorkState::Running => self.wait_for_uploads().unwrap_or(status),
             _ => status,
         }
+    }
+
+    /// Returns the status of moves and rebuilds if nothing is left to copy, but uploads keep them from ending.
+    fn wait_for_uploads(&self) -> Option<WorkStatus> {
+        let repairs = self.repairs?;
+        (repairs.moves_awaiting_uploads > 0 && repairs.parts_to_repair == 0 && repairs.places_unlisted == 0)
+            .then(|| WorkStatus::waiting("waits for uploads that began before the move"))
     }
 
     fn recoding_status(&self) -> WorkStatus {

@@ -137,7 +137,8 @@ def test_nodes_restart_with_their_first_urls_after_one_was_added_and_another_rem
         for disk in added.disks[:2]:
             disk.mkdir()
         file = first.disks[0] / ".buckets.sys/cluster.toml"
-        added.beside("node", "add", "--disks", added.directory / "disk{1...2}", "--cluster", file, "--node", name(added), "--endpoint", first.endpoint)
+        place = ["--cluster", file, "--node", name(added), "--endpoint", first.endpoint]
+        added.beside("node", "add", "--disks", added.directory / "disk{1...2}", *place)
         added.start(120)
         wait_until(first.has_shares, 300, first.info)
         if is_down:

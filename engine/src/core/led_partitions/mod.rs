@@ -139,6 +139,8 @@ pub(crate) struct Progress {
     pub(crate) unlisted: RefCell<BTreeMap<DiskIndex, u64>>,
     /// For each disk of this core: the incoming moves whose repairs have all been queued.
     pub(crate) listed_moves: RefCell<BTreeMap<DiskIndex, MoveNames>>,
+    /// For each disk of this core: the number of incoming moves that only wait for earlier uploads.
+    pub(crate) moves_awaiting_uploads: RefCell<BTreeMap<DiskIndex, u64>>,
     /// For each partition whose erasure code has changed: the number of bytes that have not been examined
     /// yet.
     pub(crate) recoding: RefCell<BTreeMap<GroupId, u64>>,

@@ -434,6 +434,17 @@ n2:9100  /mnt/disk3    0     3  ok, FULL  1 GiB  512 MiB       -        -      -
     }
 
     #[test]
+    fn moves_and_rebuilds_say_that_they_wait_for_uploads() {
+        let mut info = info([DiskCondition::Rebuilding; 4]);
+        info.moves = 2;
+        info.repairs = Some(RepairInfo { moves_awaiting_uploads: 1, ..RepairInfo::default() });
+        let waits = "waits for uploads that began before the move";
+        assert_eq!([info.judge().moves.text, info.repair_status().text], [waits; 2]);
+        info.repairs = info.repairs.map(|repairs| RepairInfo { parts_to_repair: 1, ..repairs });
+        assert_eq!(info.judge().moves.state, WorkState::Running);
+    }
+
+    #[test]
     fn the_lag_of_disks_is_shown() {
         let lag = RepairInfo { entries_behind: 9000, ..RepairInfo::default() };
         let status = info([DiskCondition::Rebuilding; 4]).repair_status();

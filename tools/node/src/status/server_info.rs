@@ -311,6 +311,7 @@ fn repairs_of(counters: &CoreCounters) -> RepairInfo {
         recoded_bytes_per_second: counters.recode_bytes_per_second,
         recodes_awaiting_uploads: counters.recodes_awaiting_uploads,
         recodes_awaiting_readers: counters.recodes_awaiting_readers,
+        moves_awaiting_uploads: counters.moves_awaiting_uploads,
         ..RepairInfo::default()
     }
 }

@@ -29,12 +29,12 @@ const NEW_ACTIONS: [(&str, &str); 13] = [
 ];
 
 impl Document {
-    /// Refuses the document if a node of a deployment at the format level `level` may be unable to read it.
+    /// Refuses the document if a node may be unable to read it. `level` is the lowest format level of all sites.
     pub fn check_level(&self, kind: PolicyKind<'_>, level: u16) -> Result<(), PolicyError> {
         if level >= LEVEL {
             return Ok(());
         }
-        let expected = "a finished upgrade: when all nodes run this version, run `bucketsctl upgrade finish`";
+        let expected = "a finished upgrade: when all nodes run this version, run `bucketsctl upgrade finish`, also at every other site";
         let refusal = |found: String| Err(Problem::NeedsLevel(LEVEL).expected(expected, found));
         if !has_ordinary_size(self.stored_text(), kind) {
             return refusal(format!("a policy of {} bytes", self.stored_text().len()));

@@ -39,6 +39,11 @@ fn is_storable_translation(json: &str) -> bool {
     json.len() + escapes() <= TRANSLATION_BYTES_MAX && is_translation(json)
 }
 
+/// Whether a policy that is written for MinIO is short enough to be saved.
+pub(crate) fn has_size_for_minio(written: &str) -> bool {
+    significant_chars(written).map(char::len_utf8).sum::<usize>() <= MINIO_POLICY_BYTES_MAX
+}
+
 /// Rejects a policy that MinIO would reject for its length, or whose `translation` cannot be stored.
 pub(crate) fn check_long_translation(written: &str, translation: &str) -> Result<(), PolicyError> {
     let too_large = Problem::PolicyTooLarge(MINIO_POLICY_BYTES_MAX);

@@ -144,6 +144,10 @@ impl Services for AllServices {
         root_proofs::slow_hash
     }
 
+    fn lowest_level(&self, shared: &Shared) -> u16 {
+        sites::lowest_level(shared)
+    }
+
     fn birth_of_bucket(&self, shared: &Shared, bucket: &BucketInfo) -> Option<String> {
         sites::birth::of_bucket(shared, bucket)
     }

@@ -4,10 +4,12 @@ use crate::access::{anonymous, policy_of, put_policy, user};
 use crate::browsers::{form, signed};
 use crate::client::{Client, Reply, Request};
 use crate::fixture::{DAY, Fixture, Machines, VERSIONED, with_options};
+use crate::sites::world::World;
 use buckets_env::sim::Simulation;
 use buckets_policy::PolicyKind;
 use buckets_policy::minio::translate_imported;
 use buckets_ring::coding::Coding;
+use buckets_ring::plan::Change;
 use buckets_s3_core::server::{Compatibility, Options};
 use serde_json::json;
 use std::rc::Rc;
@@ -202,6 +204,8 @@ fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade() {
             root.put(ADD, new_action("Allow")).await.expect(200);
             root.put(ADD, long_policy(6 << 10, false)).await.expect(200);
             root.put("/bucket?policy", long_policy(20 << 10, true)).await.expect(204);
+            let shown = root.get("/bucket?policy").await.expect(200).text();
+            root.put("/bucket?policy", shown.replace("bucket/0001", "bucket/edit")).await.expect(204);
             // An import limits each statement of a policy with a denial to unsigned requests.
             let written = long_policy(19 << 10, true).replacen("Allow", "Deny", 1);
             let imported = translate_imported(&written, PolicyKind::Bucket("bucket")).unwrap();
@@ -231,6 +235,29 @@ fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade() {
                 reader.post("/buckets/admin/v1/keys/secret", change.to_string()).await.expect(403);
             }
         });
+    }
+}
+
+#[test]
+fn policies_that_the_last_release_cannot_read_wait_for_the_upgrade_of_every_site() {
+    let world = World::at_level(0, 2, 1000, 12);
+    world.add(0, [1]).expect(204);
+    world.put(0, "/bucket", "").expect(200);
+    let denial =
+        policy_of([json!({ "Effect": "Deny", "Action": "admin:ChangeMyPassword", "Resource": "*" })]);
+    let written = long_policy(19 << 10, true).replacen("Allow", "Deny", 1);
+    let imported = translate_imported(&written, PolicyKind::Bucket("bucket")).unwrap();
+    let new = [("/minio/admin/v3/add-canned-policy?name=fixed", &*denial), ("/bucket?policy", &*imported)];
+    for site in 0..2 {
+        let raise = Change::RaiseLevel { level: 13 };
+        world.node(site).run(0, |_| world.fixtures[site].store.change_topology(raise)).unwrap();
+        world.wait(5000);
+        for (target, text) in new {
+            let reply = world.put(0, target, text);
+            let is_as_expected =
+                if site == 0 { reply.text().contains("every other site") } else { reply.status < 300 };
+            assert!(is_as_expected, "{target}: {}", reply.text());
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use super::fields::{Fields, Meaning, is_allow, statements_of, texts};
 use super::former::narrowed;
 use super::translation::translate_statements;
 use super::{spelling, statement};
+use crate::size::has_size_for_minio;
 use crate::statement::PolicyKind;
 use crate::translation_mark::{FORMER_MARK, MARK, is_translation};
 use serde_json::{Value, json};
@@ -55,7 +56,8 @@ fn split_id(text: &str) -> Option<(Value, Value)> {
 }
 
 /// Returns [`original`] in the form in which MinIO returns policies: with `ID` instead of `Id`, and with a
-/// list wherever a list is allowed.
+/// list wherever a list is allowed. If that form is too long to be saved again, returns the original as it is, or
+/// else the translation.
 pub fn as_minio_returns(stored: &str, kind: PolicyKind<'_>) -> String {
     let original = original(stored, kind);
     let Ok((_, mut policy)) = spelling::read(&original) else { return original.into_owned() };
@@ -66,7 +68,10 @@ pub fn as_minio_returns(stored: &str, kind: PolicyKind<'_>) -> String {
     {
         policy.insert("ID".to_owned(), id);
     }
-    Value::Object(policy).to_string()
+    [Value::Object(policy).to_string(), original.into_owned()]
+        .into_iter()
+        .find(|text| has_size_for_minio(text))
+        .unwrap_or_else(|| narrowed(stored, kind).into_owned())
 }
 
 /// Returns the text to store for the policy `text`, which replaces the policy `stored`.

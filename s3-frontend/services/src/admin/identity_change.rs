@@ -1,6 +1,7 @@
 //! Changes of accounts, users, policies and access keys.
 
 use super::unique_arns;
+use crate::sites;
 use buckets_engine::api::{AccountId, IdentityChange, ObjectError};
 use buckets_identity::{Edit, IdentityError, Problem, RecordChange, Records, account_of_record};
 use buckets_s3_core::protocol::s3::error::S3Error;
@@ -70,7 +71,7 @@ pub(super) async fn change_with_others<T>(
         let seal = |name: &str, secret: &str| sealer.encrypt(name, secret);
         let records = call.access.callers.records();
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root)
-            .at_level(call.store.topology().level);
+            .at_level(sites::lowest_level(call));
         let (decided, others) = decide(&mut edit, &records)?;
         let ineffective = edit.take_ineffective();
         let replaced_keys = edit.take_replaced_keys();

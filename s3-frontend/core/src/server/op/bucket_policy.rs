@@ -52,7 +52,7 @@ pub(super) async fn set_bucket_policy(
     let text = text.map_err(|error| Code::MalformedPolicy.with_message(error.message))?;
     let text = minio::keep_restrictions(&text, bucket.policy.as_ref().map(Document::text), kind);
     let policy = Document::parse(&text, kind).map_err(malformed)?;
-    policy.check_level(kind, call.store.topology().level).map_err(malformed)?;
+    policy.check_level(kind, call.services.lowest_level(call)).map_err(malformed)?;
     // A node of the last release would refuse all requests for a bucket whose policy names an unknown action.
     let level = buckets_identity::link::LEVEL;
     if call.store.topology().level < level && policy.text().to_ascii_lowercase().contains("\"buckets:") {

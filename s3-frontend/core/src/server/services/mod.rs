@@ -92,6 +92,11 @@ pub trait Services: Any {
         None
     }
 
+    /// Returns the lowest format level of this deployment and its other sites.
+    fn lowest_level(&self, shared: &Shared) -> u16 {
+        shared.store.topology().level
+    }
+
     /// Whether all accounts may use the notification target `name`. Returns `None` if there is no such
     /// target.
     fn is_target_shared(&self, shared: &Shared, name: &str) -> Option<bool> {

@@ -8,6 +8,7 @@ use super::error::{QueryError, QueryResult};
 use super::parameters::Parameters;
 use super::{Service, answer};
 use crate::admin::session_key::seal_session;
+use crate::sites;
 use buckets_identity::{
     Account, Caller, CallerError, DEFAULT_ACCOUNT, IdentityError, NewSession, Records, Role, Session,
     SessionPolicies, check_new_policy, find_policy, get, get_of_account, list_of_account, role_arn,
@@ -342,7 +343,7 @@ fn own_policy(call: &Call<'_>, text: &str) -> QueryResult<String> {
     };
     check_new_policy(&text, PolicyKind::Session)?;
     let checked = Document::parse(&text, PolicyKind::Session).and_then(|policy| {
-        policy.check_level(PolicyKind::Session, call.store.topology().level)?;
+        policy.check_level(PolicyKind::Session, sites::lowest_level(call))?;
         policy.check_new(None)
     });
     checked.map_err(IdentityError::from)?;

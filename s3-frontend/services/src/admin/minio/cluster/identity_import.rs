@@ -26,6 +26,7 @@ use crate::minio_format::policy::{BUILT_IN, translate};
 use crate::minio_format::service_account::ServiceAccount;
 use crate::minio_format::users::{self, Export, ORIGIN_FILE, Origin, SECTIONS, file_name};
 use crate::minio_format::widening::Statements;
+use crate::sites;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use buckets_admin_api::{GroupDefinition, Identities, UserDefinition};
@@ -322,7 +323,7 @@ async fn try_all(call: &Call<'_>, steps: &[(&String, Step<'_>)]) -> Vec<String> 
     let mut refusals = Vec::new();
     for (at, (name, step)) in steps.iter().enumerate() {
         let mut edit = Edit::new(&records, call.context.unix_ms, &random, &seal, &root)
-            .at_level(call.store.topology().level);
+            .at_level(sites::lowest_level(call));
         let changes = apply(call, &mut edit, name, step)
             .and_then(|()| check_not_imported(&edit.take_replaced_keys(), &steps[at + 1..]))
             .and_then(|()| edit.into_changes())

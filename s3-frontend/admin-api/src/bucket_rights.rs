@@ -20,6 +20,10 @@ pub struct BucketRights {
     /// The origins whose web pages may use the bucket as long as it has no CORS rules, with the wildcards `*`
     /// and `?`; `null` if the sender is not allowed to read the bucket's CORS rules.
     pub default_origins: Option<Vec<String>>,
+    /// The innermost folder that contains the prefix and has a link of any user. Only with the parameter
+    /// `links=true`, and only for a sender who may upload there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub linked_folder: Option<String>,
 }
 
 /// The highest level of access that a bucket's policy or access control list grants to everybody. Grants do

@@ -88,6 +88,7 @@
 //! GET    secrets/replace                       -> true if the secret is derived from a password, or is partly replaced
 //! POST   secrets/replace                       -> RenewedSecrets: replaces the secret on all nodes; 409 if that is impossible now
 //! GET    links?bucket=B&all=true&accessKey=K&after=NAME -> Links: the sender's links, or all that the sender administers
+//!                       With examine=false, ended links are left out, and the state of the others is unknown.
 //! POST   links NewLink -> LinkInfo
 //! POST   links/resume?name=NAME -> LinkInfo: ends the suspension of a restored link
 //! DELETE links?name=NAME: revokes a link

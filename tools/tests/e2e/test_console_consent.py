@@ -141,6 +141,19 @@ def test_a_move_to_or_from_a_public_or_linked_name_needs_consent(page, server, s
     expect(page.get_by_role("note")).to_contain_text("The folder team/ has a link")
 
 
+def test_a_user_is_asked_before_a_move_into_a_folder_that_somebody_else_has_linked(page, server, s3, bucket, tmp_path):
+    fill(s3, bucket, "private/", "team/")
+    server.control("link", "create", f"{bucket}/team/", check=True)
+    enter(page, server, bucket, add_user(server, tmp_path, bucket, ["s3:*"]))
+    show_folder(page, bucket, "team/")
+    expect(page.get_by_role("note").filter(has_text="The folder team/ has a link")).to_be_visible()
+    show_folder(page, bucket, "private/")
+    open_transfer(page, "file", "Move", {"Folder": "team/new"})
+    assert f"{bucket}/team/ has a link" in answer_question(page, button(page, "Move").click, agrees=False)
+    server.control("user", "remove", bucket, check=True)
+    server.control("policy", "remove", bucket, check=True)
+
+
 def test_a_cors_rule_allows_only_what_was_typed(page, server, s3, bucket):
     open_page(page, server, f"buckets/{bucket}/settings/cors")
     button(page, "Add a rule").click()

@@ -62,5 +62,11 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Vec<String>> {
 pub(super) async fn in_bucket(call: &Call<'_>) -> AdminResult<BucketRights> {
     let missing = || Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME.");
     let bucket = call.query("bucket").filter(|name| !name.is_empty()).ok_or_else(missing)?;
-    Ok(call.bucket_rights(bucket, call.query("prefix").unwrap_or_default()).await?)
+    let prefix = call.query("prefix").unwrap_or_default();
+    let mut rights = call.bucket_rights(bucket, prefix).await?;
+    // Whoever may upload must be able to learn that strangers can read the uploads.
+    if rights.may_upload && call.query("links") == Some("true") {
+        rights.linked_folder = super::links::linked_folder(call, bucket, prefix).await;
+    }
+    Ok(rights)
 }

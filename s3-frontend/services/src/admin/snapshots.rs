@@ -44,7 +44,8 @@ const RESTORED_AT_ONCE: usize = 64;
 /// partitions without a leader.
 const SHARING_TIMEOUT: Duration = Duration::from_secs(1);
 
-const UNCOUNTED: &str = "The key was changed after the preview, so it stays as it is.";
+const UNCOUNTED: &str =
+    "The key was changed after the preview, or the preview has refused it. So it stays as it is.";
 
 fn missing_bucket() -> S3Error {
     Code::InvalidRequest.with_message("The bucket is missing: add ?bucket=NAME.")

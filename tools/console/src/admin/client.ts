@@ -282,15 +282,24 @@ export const resumeLink = (name: string) => call<LinkInfo>("links/resume", { met
 export const urlOfLink = (link: LinkInfo) => (link.path ? (link.publicUrl ?? endpointUrl()) + link.path : undefined);
 
 /** The newest first. `wantsAll` adds the links of the users whom this user administers. */
-export async function listLinks(wantsAll: boolean, bucket?: string): Promise<LinkInfo[]> {
+export async function listLinks(wantsAll: boolean, only?: { bucket: string; examine: "false" }): Promise<LinkInfo[]> {
   const links: LinkInfo[] = [];
   let after: string | undefined;
   do {
-    const page: Links = await call("links", { query: { all: String(wantsAll), bucket, after } });
+    const page: Links = await call("links", { query: { all: String(wantsAll), ...only, after } });
     links.push(...page.links);
     after = page.next ?? undefined;
   } while (after);
   return links.sort((one, other) => other.createdUnixMs - one.createdUnixMs);
+}
+
+/** The links to a bucket that have not ended. The server reads no object for them, so their state is unknown. */
+export const listLinksTo = (bucket: string, wantsAll: boolean) => listLinks(wantsAll, { bucket, examine: "false" });
+
+/** The innermost folder that contains `prefix` and has a link of any user. Everybody who may upload there learns it. */
+export async function getLinkedFolder(bucket: string, prefix: string): Promise<string | null> {
+  const rights = await call<BucketRights>("buckets/rights", { query: { bucket, prefix, links: "true" } });
+  return rights.linkedFolder ?? null;
 }
 
 export const getSsoKeys = () => call<SsoKeys>("keys/sso");

@@ -1,9 +1,9 @@
 /** Asks before objects get names that strangers can reach, or leave such names. Public rules and links belong to names. */
 
-import { getBucketRights, listLinks } from "../admin/client";
+import { getBucketRights, getLinkedFolder, listLinksTo } from "../admin/client";
 import type { LinkInfo } from "../admin/types";
 import { getText } from "../s3/documents";
-import { snapshotOfBucket } from "../s3/names";
+import { folderOf, snapshotOfBucket } from "../s3/names";
 import { requireConsent } from "../ui/consent";
 import { isDenied } from "../ui/errors";
 import { grantsOf, isDownloadable } from "./public_folders";
@@ -22,6 +22,8 @@ export interface Openings {
   /** Whether the bucket is public in a way that the user may not read. */
   isPartlyPublic?: boolean;
   links: Pick<LinkInfo, "key" | "sharesOneContent">[];
+  /** Whether the request for the links has failed. */
+  lacksLinks?: boolean;
 }
 
 /** More sentences do not fit into the browser's question. */
@@ -30,26 +32,37 @@ const SENTENCES_MAX = 5;
 /** Throws if the user declines. */
 export async function confirmExposure(transfer: Transfer): Promise<void> {
   const { bucket, toBucket } = transfer;
-  const target = await openingsOf(toBucket);
-  const sentences = describeExposure(transfer, bucket === toBucket ? target : await openingsOf(bucket), target);
+  const folders = new Set(transfer.paths.map(({ to, isPrefix }) => (isPrefix ? to : folderOf(to))));
+  const target = await openingsOf(toBucket, folders);
+  const source = bucket === toBucket ? target : await openingsOf(bucket, []);
+  const sentences = describeExposure(transfer, source, target);
   if (sentences.length === 0) return;
   const others = sentences.length - SENTENCES_MAX;
   const lines = [...sentences.slice(0, SENTENCES_MAX), ...(others > 0 ? [`And ${others} more.`] : [])];
   requireConsent(`${lines.join("\n")}\n\nContinue?`);
 }
 
-async function openingsOf(bucket: string): Promise<Openings> {
+/** Somebody who may not list all links gets their own, and those of others that contain one of `folders`. */
+async function openingsOf(bucket: string, folders: Iterable<string>): Promise<Openings> {
   if (snapshotOfBucket(bucket)) return { links: [] };
   const ifDenied = <T>(answer: Promise<T>, instead: () => Promise<T>) =>
     answer.catch(error => (isDenied(error) ? instead() : Promise.reject(error)));
+  const knownLinks = async () => {
+    const known: Openings["links"] = await listLinksTo(bucket, false);
+    for (const folder of folders) {
+      const key = await getLinkedFolder(bucket, folder);
+      if (key !== null) known.push({ key, sharesOneContent: false });
+    }
+    return known;
+  };
   const [links, rules] = await Promise.all([
-    ifDenied(listLinks(true, bucket), () => listLinks(false, bucket)),
+    ifDenied<Openings["links"]>(listLinksTo(bucket, true), knownLinks).catch(() => undefined),
     ifDenied<Omit<Openings, "links">>(
       getText(bucket, "policy").then(policy => ({ policy })),
       async () => ({ isPartlyPublic: ((await getBucketRights(bucket, "")).public ?? "none") !== "none" }),
     ),
   ]);
-  return { ...rules, links };
+  return { ...rules, links: links ?? [], lacksLinks: !links };
 }
 
 /** Whether a link to the file or folder `linked` leads to `key`. */
@@ -77,6 +90,7 @@ export function describeExposure(transfer: Transfer, source: Openings, target: O
         ? `The policy of ${toBucket} may open the new names to anybody, depending on its conditions.`
         : `${toBucket}/${start} is public: strangers can reach what arrives there.`,
     );
+    if (target.lacksLinks) said.push(`The server has not said whether the new names in ${toBucket} have a link.`);
     if (target.isPartlyPublic) said.push(`Parts of ${toBucket} are public, and you may not see which.`);
     for (const { key, sharesOneContent } of linksAt(target, to)) {
       if (sharesOneContent || (staysInBucket && leadsTo(key, from))) continue;

@@ -2,7 +2,6 @@
 
 import { askIdentities } from "../admin/client";
 import { getText } from "../s3/documents";
-import { isDenied } from "../ui/errors";
 import { addsDenial } from "./statements";
 
 /** In words, as an action, and what follows the bucket's name in the resource. */
@@ -27,8 +26,8 @@ export async function describeLockout(bucket: string, policy: string): Promise<s
     const lost = NEEDS.filter((_, index) => answers[index]).map(([words]) => words);
     if (lost.length === 0) return undefined;
     return `This policy locks you out: you can then no longer ${new Intl.ListFormat("en-GB", { type: "disjunction" }).format(lost)}.`;
-  } catch (error) {
-    if (!isDenied(error)) throw error;
+  } catch {
+    // The user may not ask, or the node cannot answer. Neither may keep a policy from being saved.
     const isNarrower = addsDenial((await getText(bucket, "policy")) ?? "", policy);
     return isNarrower ? "This policy has a new denial. If it applies to you, you may be unable to undo it." : undefined;
   }

@@ -11,7 +11,7 @@ pub(crate) mod upkeep;
 
 use super::identity_change::{change, with_newest_records};
 use super::{AdminResult, Refused};
-use buckets_admin_api::{LinkInfo, Links};
+use buckets_admin_api::{LinkInfo, LinkState, Links};
 use buckets_identity::link::{self, Link};
 use buckets_identity::{AccessKey, Caller, DEFAULT_ACCOUNT, get};
 use buckets_policy::{Action, Resource};
@@ -39,6 +39,7 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Links> {
     let parameter = |name| call.query(name).filter(|value| !value.is_empty());
     let bucket = parameter("bucket");
     let access_key = parameter("accessKey");
+    let is_examined = parameter("examine") != Some("false");
     let mut wants_all = parameter("all") == Some("true");
     if wants_all {
         call.check_admin(action)?;
@@ -53,6 +54,9 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Links> {
         if link.is_expired(call.context.unix_ms) || bucket.is_some_and(|bucket| bucket != link.bucket) {
             continue;
         }
+        if !is_examined && has_ended(call, name, &link) {
+            continue;
+        }
         let is_visible = caller.manages_link(&link) || (wants_all && is_in_reach(call, &link, action));
         if is_visible && (access_key.is_none() || shown_key(call, name, &link).as_deref() == access_key) {
             shown.push((name, link));
@@ -62,8 +66,37 @@ pub(super) async fn list(call: &Call<'_>) -> AdminResult<Links> {
             break;
         }
     }
+    if !is_examined {
+        let mut links = Vec::new();
+        for (name, link) in shown {
+            call.env.yield_if_needed().await;
+            let status = LinkStatus { state: LinkState::Unknown, reason: None, is_orphaned: false };
+            links.push(describe(call, name, link, status));
+        }
+        return Ok(Links { links, next });
+    }
     let described = stream::iter(shown).map(|(name, link)| examine(call, name, link));
     Ok(Links { links: described.buffered(EXAMINED_AT_ONCE).collect().await, next })
+}
+
+/// Whether the link has ended with its credentials or its bucket. Reads no object.
+fn has_ended(call: &Call<'_>, name: &str, link: &Link) -> bool {
+    matches!(link_creator::examine(call, name, link, call.context.unix_ms), Ok(Err(_)))
+}
+
+/// Returns the innermost folder of `bucket` that contains `prefix` and has a link.
+pub(super) async fn linked_folder(call: &Call<'_>, bucket: &str, prefix: &str) -> Option<String> {
+    let records = call.access.callers.records();
+    let mut innermost: Option<String> = None;
+    for (name, link) in link::list_after(&records, "", "") {
+        call.env.yield_if_needed().await;
+        let contains = link.bucket == bucket && link::is_folder(&link.key) && prefix.starts_with(&link.key);
+        if contains && !link.is_expired(call.context.unix_ms) && !has_ended(call, name, &link) {
+            // Of two beginnings of `prefix`, the longer one sorts last.
+            innermost = innermost.max(Some(link.key));
+        }
+    }
+    innermost
 }
 
 /// Returns the long-lived access key that made a link, or that started the session that made the link. Returns

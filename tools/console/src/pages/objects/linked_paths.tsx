@@ -2,21 +2,34 @@
 
 import { Alert } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
-import { listLinks } from "../../admin/client";
+import { getLinkedFolder, listLinksTo } from "../../admin/client";
 import { useMay } from "../../admin/queries";
 import { leadsTo } from "../../policy/exposure";
 import { snapshotOfBucket } from "../../s3/names";
 import { Share2 } from "../../ui/icons";
+import { unlessRefused } from "../../ui/queries";
 
-/** The keys and folders of the links that the user may list: administrators see those of all users. */
-export function useLinkedPaths(bucket: string): ReadonlySet<string> {
+/** The server looks at all links for an answer. */
+const INTERVAL_MS = 120_000;
+
+/** The keys and folders of the links that the user may list, and the linked folder that contains `prefix`. */
+export function useLinkedPaths(bucket: string, prefix: string): ReadonlySet<string> {
   const wantsAll = useMay()?.("ListServiceAccounts");
-  const { data } = useQuery({
+  const enabled = wantsAll !== undefined && !snapshotOfBucket(bucket);
+  const refetchInterval = unlessRefused(INTERVAL_MS);
+  const { data: links = [] } = useQuery({
     queryKey: ["links", wantsAll, bucket],
-    queryFn: () => listLinks(wantsAll ?? false, bucket),
-    enabled: wantsAll !== undefined && !snapshotOfBucket(bucket),
+    queryFn: () => listLinksTo(bucket, wantsAll ?? false),
+    enabled,
+    refetchInterval,
   });
-  return new Set(data?.filter(({ state }) => state !== "contentChanged").map(({ key }) => key));
+  const { data: folder } = useQuery({
+    queryKey: ["linked folder", bucket, prefix],
+    queryFn: () => getLinkedFolder(bucket, prefix),
+    enabled: enabled && !wantsAll,
+    refetchInterval,
+  });
+  return new Set([...links.map(({ key }) => key), ...(typeof folder === "string" ? [folder] : [])]);
 }
 
 export function LinkedFolderNote({ linked, prefix }: { linked: ReadonlySet<string>; prefix: string }) {
@@ -24,8 +37,8 @@ export function LinkedFolderNote({ linked, prefix }: { linked: ReadonlySet<strin
   if (folder === undefined) return null;
   return (
     <Alert color="yellow" icon={<Share2 size={18} />} role="note" p="sm" style={{ overflowWrap: "anywhere" }}>
-      {folder ? `The folder ${folder}` : "The whole bucket"} has a link. Everybody who has the link can read what is
-      stored here, now or later.
+      {folder ? `The folder ${folder}` : "The whole bucket"} has a link. While the link works, everybody who has it can
+      read what is stored here.
     </Alert>
   );
 }

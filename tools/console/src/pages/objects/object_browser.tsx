@@ -62,7 +62,7 @@ export default function ObjectBrowser({ bucket, query }: { bucket: string; query
   };
   const view = JSON.stringify([prefix, find, withVersions, atUnixMs, searchesBelow]);
   const selection = useSelection(entries, folderView.isLoading, view);
-  const linked = useLinkedPaths(bucket);
+  const linked = useLinkedPaths(bucket, prefix);
   const snapshot = snapshotOfBucket(bucket);
   const rights = useBucketRights(bucket, prefix);
   const mayUpload = rights.mayUpload && !isPast;

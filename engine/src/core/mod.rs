@@ -377,7 +377,8 @@ impl Core {
         if let Some(listed) = progress.listed_moves.borrow().get(&disk) {
             moves.retain(|incoming| !listed.contains(&incoming.name()));
         }
-        counters.moves_awaiting_uploads += progress.moves_awaiting_uploads.borrow().get(&disk).copied().unwrap_or(0);
+        counters.moves_awaiting_uploads +=
+            progress.moves_awaiting_uploads.borrow().get(&disk).copied().unwrap_or(0);
         let damaged = progress.unlisted.borrow().get(&disk).copied().unwrap_or(0);
         counters.places_unlisted += damaged.max(moves.len() as u64);
         if damaged == 0 {

@@ -208,7 +208,8 @@ impl ServerInfo {
             WorkStatus::running()
         } else if has_disk(DiskCondition::Rebuilding) || repairs.places_in_doubt() > 0 {
             // The nodes count no parts until they have found out which chunks are missing.
-            let looking = || WorkStatus::new(WorkState::Running, "looking for chunks missing on the new disks");
+            let looking =
+                || WorkStatus::new(WorkState::Running, "looking for chunks missing on the new disks");
             self.wait_for_uploads().unwrap_or_else(looking)
         } else if !repairs.is_complete() || has_disk(DiskCondition::Unknown) {
             unknown

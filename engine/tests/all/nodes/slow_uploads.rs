@@ -64,7 +64,8 @@ fn moves_wait_for_an_upload_that_waits_for_a_stripe() {
             grow::add(nodes, &store, &[3, 4, 5], |disks| Change::AddSet { disks }).await;
             env.sleep(PAUSE - Duration::from_secs(10)).await;
             assert!(!nodes.are_complete(), "no move has waited for an upload");
-            let mut reports = store.status_of_all().await.unwrap().nodes.into_iter().filter_map(|node| node.report);
+            let mut reports =
+                store.status_of_all().await.unwrap().nodes.into_iter().filter_map(|node| node.report);
             assert!(reports.any(|report| report.counters.moves_awaiting_uploads > 0));
         };
         join(join_all(uploads), grows).await;

@@ -512,7 +512,11 @@ impl NodeAdmin for StoreAdmin {
                 // change has been made.
                 Err(ObjectError::Unavailable(_))
                     if change::is_reversible(&change, &self.store.topology()) => {}
-                Err(error) => return Err(ObjectError::Conflict(change::with_way_on(&change, error))),
+                Err(error) => {
+                    let why = refusal::of_unknown_need(&change, &error, &self.store.topology(), &given_up);
+                    let why = why.unwrap_or_else(|| change::with_way_on(&change, error));
+                    return Err(ObjectError::Conflict(why));
+                }
             }
             if let TopologyChange::LoseDisks { disks, accept_loss: true } = &change {
                 if is_dry_run {

@@ -1,6 +1,7 @@
 //! Builds the message that the operator sees when the planner refuses a topology change. No I/O.
 
 use crate::text::escape::shell_word;
+use buckets_admin_api::TopologyChange;
 use buckets_engine::api::ObjectError;
 use buckets_ring::TopologyJson;
 use buckets_ring::plan::{Change, PlanError};
@@ -51,6 +52,27 @@ pub(crate) fn of_missing_disk(
         }
         _ => None,
     }
+}
+
+/// Explains a removal that is refused because a partition cannot tell whether it needs the `given_up` disks. The
+/// partition may have no leader until these disks are declared lost, which can be undone and gives up no object.
+pub(crate) fn of_unknown_need(
+    change: &TopologyChange,
+    error: &ObjectError,
+    topology: &TopologyJson,
+    given_up: &[u16],
+) -> Option<String> {
+    let (TopologyChange::RemoveDisks { .. }, ObjectError::Unavailable(why)) = (change, error) else {
+        return None;
+    };
+    let is_not_lost = |disk: &&u16| topology.disk(**disk).is_some_and(|disk| !disk.is_lost);
+    let disks: Vec<String> = given_up.iter().filter(is_not_lost).map(u16::to_string).collect();
+    (!disks.is_empty()).then(|| {
+        format!(
+            "{why}: bring the disks back, or declare them lost with `bucketsctl recover {}` and then remove them",
+            disks.join(" ")
+        )
+    })
 }
 
 /// Extends a `Conflict` error from the engine's planning of a rebalancing with a hint to resume moves, if

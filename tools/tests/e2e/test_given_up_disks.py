@@ -126,7 +126,7 @@ def test_what_moves_is_paused_and_goes_on():
         assert "moves are paused" in server.control("job", "pause", check=True).stdout
         shown = server.control("disk", "add", spare, "--disks", pattern, check=True).stdout
         # Twelve partitions can be shared out evenly, so the moves begin without splits.
-        assert "\nafterwards, all disks together hold " in shown and "split" not in shown, shown
+        assert "add no space" in shown and "split" not in shown, shown
         time.sleep(8)
         told = server.control("job", "list").stdout
         assert "paused" in told and server.info()["moves"] > 0, told

@@ -62,9 +62,9 @@ def test_a_disk_that_fails_during_a_change_is_declared_lost_and_removed():
         wait_until(lambda: node.info()["moves"], 120, node.info)
         damage.empty(node.disks[0])
         wait_until(lambda: node.info()["sets"][0]["disks"][0]["condition"] == "missing", 120, node.info)
+        shell.run("bucketsctl job resume")
         shell.follow(shell.refusal("bucketsctl disk remove 0"), "bucketsctl recover")
         wait_until(lambda: shell.attempt("bucketsctl disk remove 0").returncode == 0, 120, node.info)
-        shell.run("bucketsctl job resume")
         wait_until(lambda: node.info()["verdict"] == "safe", 120, node.info)
         assert read(node, "kept", "key") == DATA
 

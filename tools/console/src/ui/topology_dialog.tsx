@@ -15,7 +15,10 @@ export interface PlannedChange {
   change: TopologyChange;
 }
 
-/** Shows what a change would move before it is made. */
+/**
+ * Shows what a change would move before it is made. The server repeats the dry run's checks when it makes the change, and the
+ * console never accepts a loss. So an outdated dry run cannot cost data.
+ */
 export function TopologyDialog({ planned, onClose }: { planned: PlannedChange; onClose: () => void }) {
   const { title, action, explanation, change } = planned;
   const dryRun = useQuery({

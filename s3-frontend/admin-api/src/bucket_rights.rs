@@ -20,10 +20,16 @@ pub struct BucketRights {
     /// The origins whose web pages may use the bucket as long as it has no CORS rules, with the wildcards `*`
     /// and `?`; `null` if the sender is not allowed to read the bucket's CORS rules.
     pub default_origins: Option<Vec<String>>,
-    /// The innermost folder that contains the prefix and has a link of any user. Only with the parameter
-    /// `links=true`, and only for a sender who may upload there.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub linked_folder: Option<String>,
+    /// Whether the bucket's policy may let strangers read something in the folder of the prefix. This field and
+    /// the following ones are set only with the parameter `exposure=true`, for a sender who may upload there.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_public: bool,
+    /// The files and folders through whose links, of any user, an upload into that folder could be read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub linked_paths: Vec<String>,
+    /// Whether there are more such links, whose names the sender may not list or which are too many.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_unnamed_links: bool,
 }
 
 /// The highest level of access that a bucket's policy or access control list grants to everybody. Grants do

@@ -17,6 +17,7 @@
 //! GET    buckets/history?bucket=NAME           -> [UsageSample]: what a bucket held in the past; without a name all buckets together
 //! POST   buckets/folder-usage FolderUsageRequest -> FolderUsage: one step of finding what takes the space in a folder
 //! GET    buckets/rights?bucket=NAME&prefix=P   -> BucketRights: what the sender and the public may do there
+//!                       With exposure=true, also how strangers could read the sender's uploads.
 //! POST   buckets?bucket=NAME    Quota          -> 204: replaces the quota of a bucket
 //! POST   buckets/compression?bucket=NAME Compression -> 204: sets the compression of a bucket's new objects and of responses
 //! POST   buckets/etags?bucket=NAME ETags       -> 204: sets the digest for the ETags of a bucket's new objects

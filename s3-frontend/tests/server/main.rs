@@ -22,6 +22,7 @@ mod connections;
 mod copies;
 mod documents;
 mod events;
+mod exposure;
 mod fixture;
 mod folder_usage;
 mod force_delete;

@@ -154,6 +154,23 @@ def test_a_user_is_asked_before_a_move_into_a_folder_that_somebody_else_has_link
     server.control("policy", "remove", bucket, check=True)
 
 
+def test_a_user_who_may_not_read_the_policy_is_asked_before_a_move_to_a_public_or_linked_name(page, server, s3, bucket, tmp_path):
+    fill(s3, bucket, "private/", "team/")
+    s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(for_everybody("s3:GetObject", f"{bucket}/www/*")))
+    server.control("link", "create", f"{bucket}/team/file", "--follow", check=True)
+    actions = ["s3:ListAllMyBuckets", "s3:ListBucket", "s3:GetBucketVersioning", "s3:GetObject", "s3:PutObject", "s3:DeleteObject"]
+    enter(page, server, bucket, add_user(server, tmp_path, bucket, actions))
+    show_folder(page, bucket, "private/")
+    for folder, warning in [("www", f"Parts of {bucket} are public"), ("team", f"{bucket}/team/file has a link")]:
+        open_transfer(page, "file", "Move", {"Folder": folder})
+        assert warning in answer_question(page, button(page, "Move").click, agrees=False)
+        button(page, "Cancel").click()
+        button(page, "Clear selection").click()
+    assert list(contents(s3, bucket)) == ["private/file", "team/file"]
+    server.control("user", "remove", bucket, check=True)
+    server.control("policy", "remove", bucket, check=True)
+
+
 def test_a_cors_rule_allows_only_what_was_typed(page, server, s3, bucket):
     open_page(page, server, f"buckets/{bucket}/settings/cors")
     button(page, "Add a rule").click()

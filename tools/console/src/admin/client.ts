@@ -296,11 +296,9 @@ export async function listLinks(wantsAll: boolean, only?: { bucket: string; exam
 /** The links to a bucket that have not ended. The server reads no object for them, so their state is unknown. */
 export const listLinksTo = (bucket: string, wantsAll: boolean) => listLinks(wantsAll, { bucket, examine: "false" });
 
-/** The innermost folder that contains `prefix` and has a link of any user. Everybody who may upload there learns it. */
-export async function getLinkedFolder(bucket: string, prefix: string): Promise<string | null> {
-  const rights = await call<BucketRights>("buckets/rights", { query: { bucket, prefix, links: "true" } });
-  return rights.linkedFolder ?? null;
-}
+/** Also says how strangers could read an upload into `folder`. Everybody who may upload there learns that. */
+export const getExposure = (bucket: string, folder: string) =>
+  call<BucketRights>("buckets/rights", { query: { bucket, prefix: folder, exposure: "true" } });
 
 export const getSsoKeys = () => call<SsoKeys>("keys/sso");
 export const getOwnSsoKeys = () => call<SsoKeys>("keys/sso", { query: { own: "true" } });

@@ -47,4 +47,5 @@ test("a copy leaves nothing behind, and the same name in another bucket is anoth
   const transfer = { bucket: "other", toBucket: "files", isMove: false, paths };
   assert.match(describeExposure(transfer, { links: [] }, OPENINGS).join(), /has a link/);
   assert.match(describeExposure(transfer, { links: [] }, { links: [], isPartlyPublic: true }).join(), /Parts of files/);
+  assert.match(describeExposure(transfer, { links: [] }, { links: [], hasUnnamedLinks: true }).join(), /have a link/);
 });

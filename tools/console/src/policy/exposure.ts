@@ -1,7 +1,7 @@
 /** Asks before objects get names that strangers can reach, or leave such names. Public rules and links belong to names. */
 
-import { getBucketRights, getLinkedFolder, listLinksTo } from "../admin/client";
-import type { LinkInfo } from "../admin/types";
+import { getExposure, listLinksTo } from "../admin/client";
+import type { BucketRights, LinkInfo } from "../admin/types";
 import { getText } from "../s3/documents";
 import { folderOf, snapshotOfBucket } from "../s3/names";
 import { requireConsent } from "../ui/consent";
@@ -22,6 +22,8 @@ export interface Openings {
   /** Whether the bucket is public in a way that the user may not read. */
   isPartlyPublic?: boolean;
   links: Pick<LinkInfo, "key" | "sharesOneContent">[];
+  /** Whether the target has links whose names the user may not see. */
+  hasUnnamedLinks?: boolean;
   /** Whether the request for the links has failed. */
   lacksLinks?: boolean;
 }
@@ -32,7 +34,7 @@ const SENTENCES_MAX = 5;
 /** Throws if the user declines. */
 export async function confirmExposure(transfer: Transfer): Promise<void> {
   const { bucket, toBucket } = transfer;
-  const folders = new Set(transfer.paths.map(({ to, isPrefix }) => (isPrefix ? to : folderOf(to))));
+  const folders = new Set(transfer.paths.map(({ to }) => (to.endsWith("/") ? to : folderOf(to))));
   const target = await openingsOf(toBucket, folders);
   const source = bucket === toBucket ? target : await openingsOf(bucket, []);
   const sentences = describeExposure(transfer, source, target);
@@ -42,27 +44,32 @@ export async function confirmExposure(transfer: Transfer): Promise<void> {
   requireConsent(`${lines.join("\n")}\n\nContinue?`);
 }
 
-/** Somebody who may not list all links gets their own, and those of others that contain one of `folders`. */
+/** Somebody who may not read the policy, or not list all links, gets what the server tells uploaders about `folders`. */
 async function openingsOf(bucket: string, folders: Iterable<string>): Promise<Openings> {
   if (snapshotOfBucket(bucket)) return { links: [] };
   const ifDenied = <T>(answer: Promise<T>, instead: () => Promise<T>) =>
     answer.catch(error => (isDenied(error) ? instead() : Promise.reject(error)));
-  const knownLinks = async () => {
-    const known: Openings["links"] = await listLinksTo(bucket, false);
-    for (const folder of folders) {
-      const key = await getLinkedFolder(bucket, folder);
-      if (key !== null) known.push({ key, sharesOneContent: false });
-    }
-    return known;
+  let asked: Promise<BucketRights[]> | undefined;
+  const exposures = () => {
+    asked ??= Promise.all([...folders].map(folder => getExposure(bucket, folder)));
+    return asked;
   };
+  type Links = Pick<Openings, "links" | "hasUnnamedLinks" | "lacksLinks">;
+  const allLinks = listLinksTo(bucket, true).then(links => ({ links }));
+  const knownLinks = async () => {
+    const [own, told] = await Promise.all([listLinksTo(bucket, false), exposures()]);
+    const others = told.flatMap(({ linkedPaths = [] }) => linkedPaths.map(key => ({ key, sharesOneContent: false })));
+    return { links: [...own, ...others], hasUnnamedLinks: told.some(rights => rights.hasUnnamedLinks) };
+  };
+  const isOpen = (rights: BucketRights) => rights.mayBePublic || (rights.public ?? "none") !== "none";
   const [links, rules] = await Promise.all([
-    ifDenied<Openings["links"]>(listLinksTo(bucket, true), knownLinks).catch(() => undefined),
-    ifDenied<Omit<Openings, "links">>(
+    ifDenied<Links>(allLinks, knownLinks).catch((): Links => ({ links: [], lacksLinks: true })),
+    ifDenied<Pick<Openings, "policy" | "isPartlyPublic">>(
       getText(bucket, "policy").then(policy => ({ policy })),
-      async () => ({ isPartlyPublic: ((await getBucketRights(bucket, "")).public ?? "none") !== "none" }),
+      async () => ({ isPartlyPublic: (await exposures()).some(isOpen) }),
     ),
   ]);
-  return { ...rules, links: links ?? [], lacksLinks: !links };
+  return { ...rules, ...links };
 }
 
 /** Whether a link to the file or folder `linked` leads to `key`. */
@@ -91,7 +98,8 @@ export function describeExposure(transfer: Transfer, source: Openings, target: O
         : `${toBucket}/${start} is public: strangers can reach what arrives there.`,
     );
     if (target.lacksLinks) said.push(`The server has not said whether the new names in ${toBucket} have a link.`);
-    if (target.isPartlyPublic) said.push(`Parts of ${toBucket} are public, and you may not see which.`);
+    if (target.hasUnnamedLinks) said.push(`The new names in ${toBucket} may have a link that you cannot see.`);
+    if (target.isPartlyPublic) said.push(`Parts of ${toBucket} are public: strangers may reach the new names.`);
     for (const { key, sharesOneContent } of linksAt(target, to)) {
       if (sharesOneContent || (staysInBucket && leadsTo(key, from))) continue;
       said.push(`${toBucket}/${key} has a link: everybody who has the link can read what arrives there.`);

@@ -32,9 +32,16 @@ impl Call<'_> {
         Ok(rights)
     }
 
-    async fn may_below(&self, action: Action, bucket: &BucketAccess, prefix: &str) -> S3Result<bool> {
+    /// Whether the bucket's policy may let somebody without a key read an object that begins with `prefix`.
+    pub fn may_be_public_below(&self, bucket: &BucketAccess, prefix: &str) -> bool {
+        let stranger = self.as_sent_by(None);
+        let may = |action| stranger.policies_may_allow_below(action, bucket, prefix);
+        !stranger.is_restricted(bucket) && (may(Action::GetObject) || may(Action::GetObjectVersion))
+    }
+
+    /// Returns false only if the caller may perform `action` on no key that begins with `prefix`.
+    pub async fn may_below(&self, action: Action, bucket: &BucketAccess, prefix: &str) -> S3Result<bool> {
         let name = bucket.info.name.as_str();
-        let caller = self.caller.as_deref();
         // Tries a full decision on a sample key first, because root users and ACLs give access without any
         // policy.
         let key = format!("{prefix}any-object");
@@ -42,11 +49,17 @@ impl Call<'_> {
         if self.decide(bucket, action, subject).await?.decision.is_allowed() {
             return Ok(true);
         }
+        Ok(self.policies_may_allow_below(action, bucket, prefix))
+    }
+
+    fn policies_may_allow_below(&self, action: Action, bucket: &BucketAccess, prefix: &str) -> bool {
+        let name = bucket.info.name.as_str();
+        let caller = self.caller.as_deref();
         let keys =
             RequestKeys::new(self, None, None).for_action(action).in_bucket(&bucket.info, &bucket.tags);
         let resource = Resource::Object { bucket: name, key: prefix };
         let request = self.request(caller, action, resource, bucket.info.owner.as_str(), &keys);
-        Ok(policies(caller, bucket.policy.as_ref()).may_allow_below(&request))
+        policies(caller, bucket.policy.as_ref()).may_allow_below(&request)
     }
 
     fn public_access(&self, bucket: &BucketAccess) -> PublicAccess {

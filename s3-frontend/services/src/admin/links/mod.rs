@@ -22,6 +22,7 @@ use buckets_s3_core::server::link_creator;
 use futures::{StreamExt, stream};
 use serde_json::json;
 use state::{LinkStatus, status_of};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// The maximum number of links in one response.
@@ -84,19 +85,21 @@ fn has_ended(call: &Call<'_>, name: &str, link: &Link) -> bool {
     matches!(link_creator::examine(call, name, link, call.context.unix_ms), Ok(Err(_)))
 }
 
-/// Returns the innermost folder of `bucket` that contains `prefix` and has a link.
-pub(super) async fn linked_folder(call: &Call<'_>, bucket: &str, prefix: &str) -> Option<String> {
+/// Returns the linked folders that contain `folder`, and the linked files and folders inside `folder`. A link
+/// that shares one content is left out, because it serves no later upload.
+pub(super) async fn linked_paths(call: &Call<'_>, bucket: &str, folder: &str) -> BTreeSet<String> {
     let records = call.access.callers.records();
-    let mut innermost: Option<String> = None;
+    let mut paths = BTreeSet::new();
     for (name, link) in link::list_after(&records, "", "") {
         call.env.yield_if_needed().await;
-        let contains = link.bucket == bucket && link::is_folder(&link.key) && prefix.starts_with(&link.key);
-        if contains && !link.is_expired(call.context.unix_ms) && !has_ended(call, name, &link) {
-            // Of two beginnings of `prefix`, the longer one sorts last.
-            innermost = innermost.max(Some(link.key));
+        let contains = link::is_folder(&link.key) && folder.starts_with(&link.key);
+        let is_near = link.bucket == bucket && (contains || link.key.starts_with(folder));
+        let serves_uploads = link.content.is_none() && !link.is_expired(call.context.unix_ms);
+        if is_near && serves_uploads && !has_ended(call, name, &link) {
+            paths.insert(link.key);
         }
     }
-    innermost
+    paths
 }
 
 /// Returns the long-lived access key that made a link, or that started the session that made the link. Returns

@@ -2,7 +2,7 @@
 
 import { Alert } from "@mantine/core";
 import { useQuery } from "@tanstack/react-query";
-import { getLinkedFolder, listLinksTo } from "../../admin/client";
+import { getExposure, listLinksTo } from "../../admin/client";
 import { useMay } from "../../admin/queries";
 import { leadsTo } from "../../policy/exposure";
 import { snapshotOfBucket } from "../../s3/names";
@@ -12,7 +12,7 @@ import { unlessRefused } from "../../ui/queries";
 /** The server looks at all links for an answer. */
 const INTERVAL_MS = 120_000;
 
-/** The keys and folders of the links that the user may list, and the linked folder that contains `prefix`. */
+/** The keys and folders of the links that the user may list, and of those that lead to their uploads in `prefix`. */
 export function useLinkedPaths(bucket: string, prefix: string): ReadonlySet<string> {
   const wantsAll = useMay()?.("ListServiceAccounts");
   const enabled = wantsAll !== undefined && !snapshotOfBucket(bucket);
@@ -23,13 +23,13 @@ export function useLinkedPaths(bucket: string, prefix: string): ReadonlySet<stri
     enabled,
     refetchInterval,
   });
-  const { data: folder } = useQuery({
-    queryKey: ["linked folder", bucket, prefix],
-    queryFn: () => getLinkedFolder(bucket, prefix),
+  const { data: exposure } = useQuery({
+    queryKey: ["exposure", bucket, prefix],
+    queryFn: () => getExposure(bucket, prefix),
     enabled: enabled && !wantsAll,
     refetchInterval,
   });
-  return new Set([...links.map(({ key }) => key), ...(typeof folder === "string" ? [folder] : [])]);
+  return new Set([...links.map(({ key }) => key), ...(exposure?.linkedPaths ?? [])]);
 }
 
 export function LinkedFolderNote({ linked, prefix }: { linked: ReadonlySet<string>; prefix: string }) {

@@ -101,7 +101,7 @@ def test_a_double_click_deletes_once_and_a_renamed_file_leaves_the_selection(pag
     put(s3, versioned, [("deleted", b""), ("renamed", b"")])
     open_page(page, server, f"buckets/{versioned}")
     page.get_by_label("Select deleted").check()
-    button(page, "Delete").click()
+    button(page, "Delete").dblclick(delay=100)
     page.get_by_role("dialog").get_by_role("button", name="Delete").dblclick()
     expect(page.get_by_role("link", name="deleted")).to_have_count(0)
 

@@ -1,6 +1,7 @@
 import { Modal, type ModalProps } from "@mantine/core";
-import { useEffect, useState } from "react";
+import { useEffect, useLayoutEffect, useState } from "react";
 import { useAddress } from "../router";
+import { dropRestOfClick } from "./use_action";
 
 interface DialogProps extends Omit<ModalProps, "opened"> {
   /** Closes the dialog in any case, if `onClose` may refuse. */
@@ -16,6 +17,8 @@ export function Dialog({ onLeave, ...props }: DialogProps) {
   const [openedAt] = useState(address);
   const hasLeft = address !== openedAt;
   const leave = onLeave ?? props.onClose;
+  // The rest of a double click that has opened the dialog would close it, or press one of its buttons.
+  useLayoutEffect(dropRestOfClick, []);
   useEffect(() => {
     if (hasLeft) leave();
   }, [hasLeft, leave]);

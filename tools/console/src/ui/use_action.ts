@@ -21,6 +21,11 @@ export function ignoreRepeatedClicks() {
   addEventListener("click", filter, { capture: true });
 }
 
+/** Says that the present click has had its effect, so that a second click in a row is dropped. */
+export function dropRestOfClick() {
+  hasClickStartedAction = true;
+}
+
 /** As `useMutation`, but a call during a run starts nothing, and gets that run's result. `isPending` is too late for that. */
 export function useAction<Result, Input = void>(options: UseMutationOptions<Result, Error, Input>) {
   const mutation = useMutation(options);
@@ -28,7 +33,7 @@ export function useAction<Result, Input = void>(options: UseMutationOptions<Resu
   const running = useRef<Promise<Result>>(undefined);
   const mutateAsync = useCallback<typeof start>(
     (input, then) => {
-      hasClickStartedAction = true;
+      dropRestOfClick();
       running.current ??= start(input, then).finally(() => {
         running.current = undefined;
       });

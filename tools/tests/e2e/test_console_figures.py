@@ -75,6 +75,18 @@ def test_the_room_and_the_advice_stay_true_while_folders_come_and_go(page: Page)
         assert size_in(node.beside("info", check=False), "SIZE available") < 1.5 * free
 
 
+def test_nothing_is_called_stored_until_the_buckets_are_counted(page, server):
+    held = []
+    page.route("**/sharing*", lambda route: held.append(route))
+    with page.expect_request("**/sharing*"):
+        open_page(page, server, "")
+    capacity = section(page, "Capacity")
+    expect(capacity).to_contain_text("counting…")
+    for route in held:
+        route.continue_()
+    expect(capacity).to_contain_text("B stored")
+
+
 def test_refused_requests_are_found_and_a_filter_does_not_distort_the_figures(page, server, s3, bucket):
     s3.put_bucket_policy(Bucket=bucket, Policy=policy_of(for_everybody("s3:DeleteObject", f"{bucket}/kept", effect="Deny")))
     open_page(page, server, "requests")
@@ -122,6 +134,9 @@ def test_a_file_is_copied_out_of_a_snapshot(page, server, s3, bucket):
     snapshot = json.loads(server.control("snapshot", "create", bucket, "before", "--json", check=True).stdout)
     s3.delete_object(Bucket=bucket, Key="gone")
     open_page(page, server, f"buckets/{bucket}--snapshot-{snapshot['version']}")
+    page.get_by_role("link", name="gone").click()
+    expect(button(page, "Copy")).to_be_visible()
+    page.go_back()
     page.get_by_label("Select gone").check()
     button(page, "Copy…").click()
     button(page, "Copy").click()

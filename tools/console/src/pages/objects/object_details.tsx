@@ -2,7 +2,7 @@ import { ActionIcon, Alert, Button, Group, Skeleton, Space, Tabs, Text } from "@
 import { lazy, Suspense, useState } from "react";
 import { useBucketRights } from "../../admin/queries";
 import { ServiceError } from "../../aws/request";
-import { folderOf, type ObjectName } from "../../s3/names";
+import { folderOf, type ObjectName, snapshotOfBucket } from "../../s3/names";
 import { ErrorNotice } from "../../ui/error_notice";
 import { baseName, formatAge, formatBytes } from "../../ui/format";
 import { ChevronLeft, ChevronRight, Download, FolderInput, Pencil, Share2, Trash2 } from "../../ui/icons";
@@ -102,7 +102,7 @@ export default function ObjectDetails(props: ObjectDetailsProps) {
             onClick={() => setDialog("transfer")}
             disabled={!head.data}
           >
-            Copy or move
+            {snapshotOfBucket(name.bucket) ? "Copy" : "Copy or move"}
           </Button>
         )}
         {mayDelete && (

@@ -1,7 +1,7 @@
 import { Group, Progress, Skeleton, Stack, Text } from "@mantine/core";
 import { lazy, Suspense } from "react";
 import { growthPerDay } from "../../admin/growth";
-import { useSharing, useUsageHistory } from "../../admin/queries";
+import { useMay, useSharing, useUsageHistory } from "../../admin/queries";
 import type { ServerInfo } from "../../admin/types";
 import { formatBytes, plural } from "../../ui/format";
 import { Section } from "../../ui/section";
@@ -18,7 +18,9 @@ export function Capacity({ info }: { info: ServerInfo }) {
   const share = (100 * storedBytes) / (storedBytes + freeBytes || 1);
   const color = share >= 95 ? "red" : share >= 85 ? "yellow" : "blue";
   const history = useUsageHistory().data;
-  const sharing = useSharing().data;
+  const { data: sharing, isPending } = useSharing();
+  // The query stays pending for a user who may not ask.
+  const isCounting = useMay()?.("DataUsageInfo") !== false && isPending;
   // The disks tell something else: new small objects have no chunks yet, and those of deleted objects are freed later.
   const inBuckets = sharing?.usedBytes;
   const onDisks = capacities.reduce((sum, of) => sum + of.storedBytes, 0);
@@ -33,7 +35,7 @@ export function Capacity({ info }: { info: ServerInfo }) {
             {formatBytes(freeBytes)} free
           </Text>
           <Text size="sm" c="dimmed">
-            {formatBytes(inBuckets ?? storedBytes)} stored
+            {isCounting ? "counting…" : `${formatBytes(inBuckets ?? storedBytes)} stored`}
           </Text>
         </Group>
         <Progress value={share} color={color} size="lg" aria-label={`${Math.round(share)} % used`} />

@@ -18,6 +18,7 @@
 //!   after the rows that it has removed, and need not skip their tombstones.
 
 use super::event_retries::{Backoff, RefusedTurns, longer_pause};
+use super::in_flight::InFlight;
 use super::scan::{count_rows, next_row, read_rows};
 use super::{lock_clock, set_aside_events};
 use crate::api::{
@@ -40,7 +41,6 @@ use buckets_index::WriteBatch;
 use buckets_ring::id::{BucketId, GroupId};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
-use futures::stream::{FuturesUnordered, StreamExt};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Bound, Range};
 use std::rc::Rc;
@@ -664,19 +664,19 @@ async fn notify(
             (notification, sent)
         }
     };
-    let mut under_way = FuturesUnordered::new();
+    let mut under_way = InFlight::new();
     let mut delivery = Delivery::new(core, group, &lead, target, handler);
     loop {
         // Stop if the term has changed, because another leader may already have sent later notifications.
         if core.leader_term(group) != Some(term) {
             return Err(Refusal::NotLeader);
         }
-        // Sends in flight make no progress while the loop below reads the queue, so the loop has a deadline.
+        // The results of sends are not handled while the loop below reads the queue, so the loop has a deadline.
         let next_look = core.env.now().after(times::EVENTS_LOOK_INTERVAL);
         while delivery.takes_more() && (under_way.is_empty() || core.env.now() < next_look) {
             if let Some(next) = delivery.take() {
                 under_way.push(send(next));
-            } else if !delivery.read().await? {
+            } else if !under_way.beside(delivery.read()).await? {
                 break;
             }
         }
@@ -696,7 +696,7 @@ async fn notify(
             Some((begun, Ok(Some(rest)))) => {
                 let mut batch = WriteBatch::new();
                 batch.put(begun.row.clone(), Notification::encode(begun.key, &rest));
-                match core.propose(group, term, batch).await {
+                match under_way.beside(core.propose(group, term, batch)).await {
                     // Saving the progress is optional: without it, the transfer only restarts from an earlier
                     // point after a crash.
                     Ok(_) | Err(Refusal::Overloaded) => {}
@@ -705,10 +705,13 @@ async fn notify(
                 under_way.push(send(Notification { content: rest, ..begun }));
             }
             Some((refused, Err(Undelivered::ForNow(why)))) => delivery.note_refused(&refused, &why),
-            Some((unfit, Err(Undelivered::ForGood(why)))) => delivery.set_aside(unfit, &why).await?,
+            Some((unfit, Err(Undelivered::ForGood(why)))) => {
+                under_way.beside(delivery.set_aside(unfit, &why)).await?;
+            }
             None => {}
         }
-        delivery.record(!under_way.is_empty()).await?;
+        let is_under_way = !under_way.is_empty();
+        under_way.beside(delivery.record(is_under_way)).await?;
     }
 }
 

@@ -22,6 +22,7 @@ mod damaged_rows;
 mod event_retries;
 mod events;
 mod holders;
+mod in_flight;
 mod lifecycle;
 mod lock;
 mod lock_clock;

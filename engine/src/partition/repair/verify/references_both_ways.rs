@@ -33,8 +33,9 @@ impl Verify<'_> {
         let check = &ReadCheck::new(self.core);
         let found = stream::iter(versions)
             .map(async |(seen, owner)| (check.object(&owner, &seen).await, seen, owner));
-        let mut found = found.buffer_unordered(ASKED_AT_ONCE);
-        while let Some((checked, seen, owner)) = found.next().await {
+        // All checks end before the loop reads the index, because a suspended check could hold up that read.
+        let found: Vec<_> = found.buffer_unordered(ASKED_AT_ONCE).collect().await;
+        for (checked, seen, owner) in found {
             core.env.yield_if_needed().await;
             let Err(unreadable) = checked else { continue };
             let key = KeyView::of_owner(core, group, &self.lead.view, &owner);

@@ -401,9 +401,7 @@ fn a_job_stops_waiting_if_the_rule_is_removed() {
         fixture.client().await.delete("/bucket?replication").await.expect(204);
         answer(Err("the connection was closed".to_owned()));
         other.expect_no_request(&fixture).await;
-        expect_job(&fixture, "running", [0, 0, 0]).await;
-        fixture.env.sleep(Duration::from_secs(30)).await;
-        expect_job(&fixture, "done", [1, 0, 0]).await;
+        expect_job(&fixture, "done", [0, 1, 0]).await;
     });
 }
 

@@ -185,9 +185,9 @@ fn changed(error: ObjectError) -> S3Error {
 fn check_status(status: &str) -> S3Result<()> {
     match status.strip_prefix(FAILED).map(|why| why.strip_prefix(": ")) {
         None => Ok(()),
-        Some(None) => {
-            Err(skipped("The target has refused the object, or has received a newer change in the meantime."))
-        }
+        Some(None) => Err(skipped(
+            "The target has refused the object or has received a newer change in the meantime, or the rule was removed.",
+        )),
         Some(Some(why)) => Err(Code::InvalidRequest.with_message(why.to_owned())),
     }
 }

@@ -25,7 +25,8 @@ pub(crate) fn meant_action(service: &str, name: &str) -> Option<Action> {
 /// with their neighbour. With `is_start`, it is enough to become the start of `known`.
 fn is_within(written: &[u8], known: &[u8], errors: u8, is_start: bool) -> bool {
     let same = written.iter().zip(known).take_while(|(one, other)| one.eq_ignore_ascii_case(other)).count();
-    let (written, known) = (&written[same..], &known[same..]);
+    let written = &written[same..];
+    let known = &known[same..];
     if written.is_empty() && (is_start || known.is_empty()) {
         return true;
     }

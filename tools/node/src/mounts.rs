@@ -191,7 +191,8 @@ fn parse_mounts(info: &str) -> Vec<Mount<'_>> {
     for line in info.lines() {
         let fields: Vec<&str> = line.split(' ').collect();
         if let [id, parent, device, root, point, .., kind, _, options] = fields[..] {
-            let (root, point) = (unescape(root), unescape(point));
+            let root = unescape(root);
+            let point = unescape(point);
             mounts.push(Mount { id, parent, device, root, point, kind, options });
         }
     }

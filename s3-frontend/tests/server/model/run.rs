@@ -242,7 +242,8 @@ impl Run {
     ) -> Rc<Cell<Option<Option<Reply>>>> {
         const PIECES: u32 = 20;
         let address = SocketAddr::new(self.sites[site].nodes[node].machine.ip(), S3_PORT);
-        let (machine, request) = (self.client.clone(), request.clone());
+        let machine = self.client.clone();
+        let request = request.clone();
         let exchange = async move {
             let env = machine.env(0);
             let mut client =

@@ -36,7 +36,8 @@ pub(crate) fn of_missing_disk(
 ) -> Option<String> {
     let Change::RemoveDisks { disks } = change else { return None };
     let disk = topology.disk(*disks.iter().find(|disk| missing.contains(*disk))?)?;
-    let (endpoint, number) = (&disk.endpoint, disk.number);
+    let endpoint = &disk.endpoint;
+    let number = disk.number;
     match error {
         PlanError::TooFewLeft { set, coding, .. } => Some(format!(
             "set {set} needs {} disks for {coding}, so {endpoint} cannot be removed; bring the disk back, or mount an empty disk in \

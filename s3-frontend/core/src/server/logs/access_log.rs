@@ -417,10 +417,10 @@ mod tests {
     use crate::protocol::s3::error::S3Error;
     use crate::protocol::s3::names::Resource;
     use crate::protocol::s3::route::route;
-    use crate::server::telemetry::log_lines::PooledLogLines;
     use crate::server::call::AuditNotes;
     use crate::server::logs::audit;
     use crate::server::response::RequestContext;
+    use crate::server::telemetry::log_lines::PooledLogLines;
     use buckets_engine::api::{AccountId, BucketSettings};
     use buckets_engine::timings::Timings;
     use buckets_identity::Caller;

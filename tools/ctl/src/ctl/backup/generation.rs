@@ -347,7 +347,8 @@ impl Restoring<'_> {
     fn advice_of_generation(&self, bucket: &str, keys: &KeySelection) -> Option<String> {
         let is_selected = |name: &str, key: &str| name == bucket && keys.contains(key);
         let found = self.open.other_generation_with(self.generations, is_selected)?;
-        let (id, made) = (found.short_id(), date(found.unix_ms));
+        let id = found.short_id();
+        let made = date(found.unix_ms);
         Some(format!(
             "; the newest generation with such objects is from {made}: repeat with --generation {id}"
         ))

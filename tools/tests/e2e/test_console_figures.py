@@ -140,7 +140,7 @@ def test_a_file_is_copied_out_of_a_snapshot(page, server, s3, bucket):
     page.get_by_label("Select gone").check()
     button(page, "Copy…").click()
     button(page, "Copy").click()
-    expect(page.get_by_text("1 object copied.")).to_be_visible()
+    expect(page.get_by_text("1 object copied.", exact=True)).to_be_visible()
     assert contents(s3, bucket) == {"gone": b"old"}
     server.control("snapshot", "remove", bucket, "before", check=True)
 

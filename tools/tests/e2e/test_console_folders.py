@@ -345,7 +345,7 @@ def test_an_action_on_a_found_folder_covers_each_of_its_objects_once(page, serve
     button(page, "Copy or move…").click()
     page.get_by_role("textbox", name="Name", exact=True).fill("reports-2027")
     button(page, "Move").click()
-    expect(page.get_by_text("4 objects moved.")).to_be_visible()
+    expect(page.get_by_text("4 objects moved.", exact=True)).to_be_visible()
     assert contents(s3, bucket) == {"docs/other": b"3"} | {f"docs/reports-2027/{key}": body for key, body in inside.items()}
     page.get_by_label("Select docs/reports-2027", exact=True).check()
     button(page, "Delete").click()
